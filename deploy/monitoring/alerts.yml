@@ -37,6 +37,16 @@ groups:
           summary: A voter of the group {{ $labels.group }} lacks {{ $value }} log entries.
           description: Its connection to the other nodes or its disk is too slow.
 
+      # Without a quorum most tasks stall, and OnrushNoQuorum has the cause.
+      - alert: OnrushTaskStalled
+        expr: onrush_node_stalled_seconds > 0 unless on (job) max by (job) (onrush_node_has_quorum) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: >-
+            {{ $labels.task }} on {{ $labels.instance }} has made no progress for {{ $value | humanizeDuration }}.
+          description: "`onrush doctor` has its last error, and says what to do. See docs/operate/troubleshooting.md."
+
       - alert: OnrushMissingCopies
         expr: min by (job) (onrush_objects_missing_copies) > 0
         for: 15m
@@ -195,6 +205,14 @@ groups:
         annotations:
           summary: Asynchronous calls have waited for {{ $value | humanizeDuration }}.
           description: A function is paused, fails or is too slow. `onrush queue list` shows the calls. See docs/guides/async.md.
+
+      - alert: OnrushTriggerFails
+        expr: max by (job, kind) (onrush_calls_triggers_failing) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Failing triggers of the kind {{ $labels.kind }}: {{ $value }}."
+          description: "`onrush doctor` names them, with their last errors. See docs/guides/schedules.md."
 
       - alert: OnrushDomainCertificateFails
         expr: max by (job) (onrush_acme_failing_hosts) > 0

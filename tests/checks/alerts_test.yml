@@ -240,3 +240,30 @@ tests:
             exp_annotations:
               summary: A token expires in 1d 0h 0m 0s.
               description: "`onrush token list` names it. Create another one, and revoke it once it is replaced."
+
+  - name: a stalled task causes an alert while the cluster has a quorum, and a short stall causes none
+    interval: 1m
+    input_series:
+      - { series: 'onrush_node_has_quorum{job="onrush", instance="n1"}', values: 1x15 0x15 }
+      - { series: 'onrush_node_has_quorum{job="onrush", instance="n3"}', values: 0x30 }
+      - { series: 'onrush_node_stalled_seconds{job="onrush", instance="n3", task="keys.catch-up"}', values: 30+60x30 }
+      - { series: 'onrush_node_stalled_seconds{job="onrush", instance="n1", task="keys.log"}', values: 0x9 31 0x20 }
+      - { series: 'onrush_calls_triggers_failing{job="onrush", instance="n1", kind="nats"}', values: 2x30 }
+      - { series: 'onrush_calls_triggers_failing{job="onrush", instance="n1", kind="schedule"}', values: 0x30 }
+    alert_rule_test:
+      - alertname: OnrushTaskStalled
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: onrush, instance: n3, task: keys.catch-up }
+            exp_annotations:
+              summary: keys.catch-up on n3 has made no progress for 10m 30s.
+              description: >-
+                `onrush doctor` has its last error, and says what to do. See docs/operate/troubleshooting.md.
+      - { alertname: OnrushTaskStalled, eval_time: 20m, exp_alerts: [] }
+      - alertname: OnrushTriggerFails
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: onrush, kind: nats }
+            exp_annotations:
+              summary: "Failing triggers of the kind nats: 2."
+              description: "`onrush doctor` names them, with their last errors. See docs/guides/schedules.md."

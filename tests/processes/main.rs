@@ -32,6 +32,7 @@ mod releases;
 mod rolling_restart;
 mod rust_client;
 mod secrets;
+mod stalls;
 mod state;
 mod templates;
 mod tokens;

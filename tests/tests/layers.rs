@@ -11,6 +11,7 @@ use std::{
 /// The layer of each crate (`docs/internals/architecture.md`). A crate may depend on lower layers only.
 const LAYERS: &[(&str, u8)] = &[
     ("onrush-types", 0),
+    ("onrush-progress", 0),
     ("onrush-seams", 0),
     ("onrush-system", 0),
     ("onrush-table", 0),

@@ -4,6 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use onrush_catalog::{Catalog, CatalogStore, Command, NodeControl, Proposal};
+use onrush_progress::Progress;
 use onrush_seams::WallClock;
 use onrush_trust::Vault;
 use onrush_types::{RequestId, Revision, SecretName, SecretValue};
@@ -51,6 +52,7 @@ pub struct Issuer {
     /// The fingerprint of `config`.
     settings: String,
     parts: IssuerParts,
+    progress: Progress,
 }
 
 /// What the leader remembers between two checks.
@@ -75,7 +77,12 @@ struct Suggestion {
 impl Issuer {
     /// An issuer that does nothing until it runs.
     pub fn new(config: Config, parts: IssuerParts) -> Self {
-        Self { settings: config.fingerprint(), config, parts }
+        Self { settings: config.fingerprint(), config, parts, progress: Progress::default() }
+    }
+
+    /// The progress of the checks. An order that the authority refuses counts as done: its host has the error.
+    pub fn progress(&self) -> Progress {
+        self.progress.clone()
     }
 
     /// Runs until `stop` is cancelled.
@@ -84,9 +91,12 @@ impl Issuer {
         let checks = async {
             loop {
                 sleep(CHECK_INTERVAL).await;
+                self.progress.start();
                 if self.is_leader() {
+                    self.progress.allow(ORDER_TIMEOUT + REQUEST_TIMEOUT * 4);
                     self.check(&mut state).await;
                 }
+                self.progress.finish();
             }
         };
         stop.run_until_cancelled(checks).await;
@@ -100,7 +110,7 @@ impl Issuer {
     async fn check(&self, state: &mut IssuerState) {
         let local = self.parts.store.watch().borrow().clone();
         if !self.load(state, &local) {
-            return;
+            return self.progress.fail("the stored certificates cannot be decrypted");
         }
         self.ask_for_suggestion(state).await;
         self.remove_unused(state).await;
@@ -211,7 +221,10 @@ impl Issuer {
         let host = record.host.clone();
         let why = match outcome {
             Ok(()) => return info!(host, "certificate issued"),
-            Err(OrderError::Interrupted(why)) => return debug!(host, why, "order of a certificate interrupted"),
+            Err(OrderError::Interrupted(why)) => {
+                debug!(host, why, "order of a certificate interrupted");
+                return self.progress.fail(why);
+            }
             Err(OrderError::Unreachable(why)) => why,
             Err(OrderError::UnknownAccount) => {
                 // If this fails, the next order gets the same refusal.
@@ -229,6 +242,7 @@ impl Issuer {
         metrics::count_failure();
         record.failure = Some(OrderFailure { settings: Some(self.settings.clone()), ..failure });
         if self.save_host(&record).await.is_err() {
+            self.progress.fail("the outcome of an order cannot be stored");
             // Without a record, nothing else keeps this node from asking the authority every second.
             sleep(self.config.backoff).await;
         }

@@ -204,7 +204,7 @@ pub struct StatusView {
     pub objects_missing_copies: Option<u64>,
     /// Objects and artifacts without a copy on any running node; none while they cannot be counted.
     pub objects_lost: Option<u64>,
-    /// Weaknesses that have cost nothing yet, such as a zone with most voters.
+    /// Weaknesses that have cost nothing yet, such as a zone with most voters, and tasks that have stalled.
     pub warnings: Vec<String>,
     /// The certificates from ACME for the hosts whose routes the caller may read.
     pub certificates: Vec<CertificateView>,

@@ -222,7 +222,9 @@ impl Dispatcher {
                 state.drain_meters.clear();
             }
             leading_at = store_state.as_ref().map(|leading| leading.revision);
+            self.queue.progress.dispatch.start();
             self.run_round(store_state, &mut state).await;
+            self.queue.progress.dispatch.finish();
             self.log.flush();
         }
 

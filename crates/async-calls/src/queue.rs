@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use onrush_catalog::Catalog;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError};
+use onrush_progress::Progress;
 use onrush_seams::WallClock;
 use onrush_types::{Code, InvocationId, Label, StoreName};
 use tokio::{
@@ -54,6 +55,17 @@ pub struct CallQueueParts {
     pub end_observers: Vec<Arc<dyn EndObserver>>,
 }
 
+/// The progress of the tasks that work on the queue.
+#[derive(Debug, Clone, Default)]
+pub struct QueueProgress {
+    /// Starting calls, and writing their outcomes.
+    pub dispatch: Progress,
+    /// Keeping namespaces within their shares, and deleting unused rows.
+    pub upkeep: Progress,
+    /// Firing schedules.
+    pub schedules: Progress,
+}
+
 /// Accepts asynchronous calls, and reports their status.
 pub struct CallQueue {
     pub(crate) config: Config,
@@ -67,6 +79,7 @@ pub struct CallQueue {
     pub(crate) attempts: LocalAttempts,
     pub(crate) health: HealthReports,
     pub(crate) demand: KnownDemand,
+    pub(crate) progress: QueueProgress,
 }
 
 impl CallQueue {
@@ -83,10 +96,16 @@ impl CallQueue {
             attempts: LocalAttempts::new(),
             health: HealthReports::default(),
             demand: KnownDemand::default(),
+            progress: QueueProgress::default(),
             store,
             config,
             parts,
         })
+    }
+
+    /// The progress of this node's tasks.
+    pub fn progress(&self) -> QueueProgress {
+        self.progress.clone()
     }
 
     /// Looks up a call. Returns `None` for an unknown id, and once its result or dead letter has been deleted.

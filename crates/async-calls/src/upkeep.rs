@@ -23,8 +23,11 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
 
     let mut space = SpaceKeeper::default();
     let mut counters = CounterSweep::default();
+    let progress = &queue.progress.upkeep;
     loop {
+        progress.start();
         let Some(state) = replica.leading_state() else {
+            progress.finish();
             sleep(IDLE_INTERVAL).await;
             continue;
         };
@@ -34,6 +37,7 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
         let view = CallsView { state: &state, store: &queue.store, now_ms: 0 };
         queue.write_changes(delete_ended_pauses(view, &catalog)).await;
         queue.write_changes(state.read_in_place(|| counters.deletions(view))).await;
+        progress.finish();
 
         let revision = state.revision;
         drop(state);

@@ -75,6 +75,7 @@ impl StoreState {
         let placement = &self.placement();
         let check = |(digest, blob): (Digest, BlobInfo)| async move {
             let artifact = ArtifactRef { digest, size: blob.size };
+            self.progress.repair.allow(Duration::ZERO);
             let is_surplus = self.is_backed(artifact).await || self.is_on_all_holders(artifact, placement).await;
             is_surplus.then_some((digest, blob))
         };
@@ -111,9 +112,12 @@ impl StoreState {
             return 0;
         }
         let blobs = Arc::clone(&self.blobs);
+        let progress = self.progress.repair.clone();
         let remove = move |(digest, blob): &(Digest, BlobInfo)| {
+            progress.allow(Duration::ZERO);
             blobs.remove_unused(*digest, blob.last_used).unwrap_or_else(|error| {
                 warn!(%digest, %error, "failed to delete an unused blob");
+                progress.fail(format_args!("an unused file cannot be deleted: {error}"));
                 false
             })
         };

@@ -42,6 +42,6 @@ pub use self::{
     read::ReadCaching,
     references::{BlobReference, BlobReferences, ReferenceStream},
     secure::BlobCopies,
-    store::{LocalArtifactStore, RefreshCatalog, StoreContext},
+    store::{LocalArtifactStore, RefreshCatalog, StoreContext, StoreProgress},
     survey::CopySurvey,
 };

@@ -51,7 +51,12 @@ impl StoreState {
         let mut backoff = Duration::ZERO;
         loop {
             let before = placements.borrow_and_update().clone();
+            self.progress.repair.start();
             let outcome = self.repair().await;
+            if let Err(error) | Ok(RepairReport { last_error: Some(error), .. }) = &outcome {
+                self.progress.repair.fail(error);
+            }
+            self.progress.repair.finish();
             match &outcome {
                 Ok(report) if *report == RepairReport::default() => {}
                 Ok(RepairReport { copied, removed, last_error: None, .. }) => {
@@ -97,6 +102,7 @@ impl StoreState {
         let mut report = RepairReport::default();
         let mut batches = self.references.list();
         while let Some(batch) = batches.try_next().await? {
+            self.progress.repair.allow(Duration::ZERO);
             report = self.repair_batch(batch, &mut idle, report).await?;
         }
         report.removed += self.delete_idle(idle).await;
@@ -115,6 +121,7 @@ impl StoreState {
         let mut local = access_disk(move || state.select_local(batch)).await?;
 
         if let Some(backing) = &self.backing {
+            self.progress.repair.allow(self.config.pull_timeout);
             let unbacked = backing.find_missing(local.iter().map(|blob| blob.artifact).collect()).await?;
             let unbacked: BTreeSet<_> = unbacked.into_iter().map(|artifact| artifact.digest).collect();
             local.retain(|blob| unbacked.contains(&blob.artifact.digest));
@@ -143,7 +150,10 @@ impl StoreState {
         copies: impl futures::Stream<Item: Future<Output = Result<(), ArtifactError>>>,
         report: RepairReport,
     ) -> RepairReport {
-        let outcomes = copies.buffer_unordered(self.config.max_pulls);
+        let progress = &self.progress.repair;
+        // A copy may first wait for the slot of another.
+        let copies = copies.inspect(|_| progress.allow(self.config.pull_timeout.saturating_mul(2)));
+        let outcomes = copies.buffer_unordered(self.config.max_pulls).inspect_ok(|()| progress.advance());
         outcomes.fold(report, |report, outcome| async move { report.count(outcome) }).await
     }
 

@@ -49,9 +49,11 @@ impl StoreState {
         let mut slice = self.load_position().await.unwrap_or_else(|| self.random_slice());
         loop {
             let next_start = Instant::now() + SLICE_TIME;
+            self.progress.scrub.start();
             self.scrub_slice(slice).await;
             slice = (slice + 1) % SLICES;
             self.save_position(slice).await;
+            self.progress.scrub.finish();
             sleep_until(next_start).await;
         }
     }
@@ -80,6 +82,7 @@ impl StoreState {
         digests.retain(|digest| slice_of(*digest) == slice);
 
         for digest in digests {
+            self.progress.scrub.advance();
             // Before the read, so that it checks the disk; after it, so that it displaces nothing for long.
             self.evict_from_page_cache(digest).await;
             if let Err(error) = self.scrub_blob(digest).await {
@@ -109,6 +112,8 @@ impl StoreState {
     }
 
     async fn pace_scrub(&self, bytes: u64) {
-        sleep(Duration::from_secs_f64(bytes.max(MIN_READ_COST) as f64 / self.config.scrub_rate.0.max(1) as f64)).await;
+        let pause = Duration::from_secs_f64(bytes.max(MIN_READ_COST) as f64 / self.config.scrub_rate.0.max(1) as f64);
+        self.progress.scrub.allow(pause);
+        sleep(pause).await;
     }
 }

@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture};
 use onrush_catalog::{ArtifactError, ArtifactPeers, ArtifactStore, ByteStream, Catalog, Inventory, InventoryRequest};
+use onrush_progress::Progress;
 use onrush_system::DiskReserve;
 use onrush_types::{ArtifactRef, ClusterView, Digest, NodeId};
 use tokio::{
@@ -59,6 +60,15 @@ pub struct StoreContext {
     pub disk_space: ReadDiskSpace,
 }
 
+/// The progress of a store's background tasks.
+#[derive(Debug, Clone, Default)]
+pub struct StoreProgress {
+    /// Pulling missing copies, and deleting unused ones.
+    pub repair: Progress,
+    /// Reading the copies to find damaged ones.
+    pub scrub: Progress,
+}
+
 /// The store of this node for artifacts or, if it was opened for other content, for objects.
 pub struct LocalArtifactStore {
     pub(crate) state: Arc<StoreState>,
@@ -90,6 +100,7 @@ pub(crate) struct StoreState {
     pub(crate) space_pressure: SpacePressure,
     pub(crate) surveys: SurveyCache,
     pub(crate) confirmed_copies: ConfirmedCopies,
+    pub(crate) progress: StoreProgress,
 }
 
 /// The content of a blob, which holds its permit until the last copy was sent.
@@ -229,6 +240,7 @@ impl LocalArtifactStore {
             space_pressure: SpacePressure::default(),
             surveys: SurveyCache::default(),
             confirmed_copies: ConfirmedCopies::default(),
+            progress: StoreProgress::default(),
             links,
             config,
         };
@@ -270,6 +282,11 @@ impl LocalArtifactStore {
     /// This node has no copy, there is no backing store, or it has failed.
     pub async fn send_to_backing_store(&self, artifact: ArtifactRef) -> Result<(), ArtifactError> {
         self.state.send_to_backing_store(artifact).await
+    }
+
+    /// The progress of the tasks that [`run`](Self::run) runs.
+    pub fn progress(&self) -> StoreProgress {
+        self.state.progress.clone()
     }
 
     /// Number and size of the blobs on this node.

@@ -267,6 +267,11 @@ impl Consensus {
         self.group.report()
     }
 
+    /// See [`RaftGroup::sample_progress`].
+    pub fn sample_progress(&self) -> Option<onrush_raft::ReplicaProgress> {
+        self.group.sample_progress()
+    }
+
     /// Whether a node's vote counts, even if only until a membership change is complete.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.group.is_voter(node)

@@ -13,7 +13,7 @@ pub struct ClusterHealth {
     pub missing_copies: Option<u64>,
     /// Objects and artifacts without a copy on any running node; none while they cannot be counted.
     pub lost_copies: Option<u64>,
-    /// Weaknesses that have cost nothing yet, as sentences for operators.
+    /// Weaknesses that have cost nothing yet, and stalled tasks, as sentences for operators.
     pub warnings: Vec<String>,
     /// All nodes of the catalog.
     pub nodes: BTreeMap<NodeId, NodeHealth>,

@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use onrush_kv::StoreError;
 use onrush_proto::stores::{LocalStores, StoreReply, StoreRequest};
 use onrush_raft::{
-    Departure, GroupConfig, GroupId, GroupMember, LogPosition, RaftGroup, StartError,
+    Departure, GroupConfig, GroupId, GroupMember, LogPosition, RaftGroup, ReplicaProgress, StartError,
     storage::{Storage, StorageConfig, StorageOpenError},
 };
 use onrush_types::{Code, ReplicaReport};
@@ -366,6 +366,19 @@ impl GroupHost {
     pub fn report(&self) -> Vec<ReplicaReport> {
         let running = self.running.borrow();
         running.values().filter(|hosted| !hosted.has_retired()).map(|hosted| hosted.group.report()).collect()
+    }
+
+    /// Samples the progress of this node's replicas, with the names of their groups. A group that is not formed has no
+    /// leader to hear, and neither may a replica that is about to be deleted.
+    pub fn sample_progress(&self) -> Vec<(&'static str, ReplicaProgress)> {
+        let catalog = Arc::clone(&self.context.catalog.borrow());
+        let is_replica = self.context.is_replica();
+        let formed = catalog.groups.iter().filter(|(_, record)| record.is_formed).map(|(group, _)| GroupId(*group));
+        let sample = |group| {
+            let hosted = self.hosted(group).filter(|hosted| is_replica || hosted.group.has_quorum())?;
+            Some((StoreGroup::name(group), hosted.group.sample_progress()?))
+        };
+        formed.filter_map(sample).collect()
     }
 
     /// Whether a group exists. The first request to a group forms it.

@@ -28,6 +28,8 @@ pub mod simulation; // groups on simulated disks
 mod started_replicas; // notices a replica that was lost
 mod stopped_group; // a state that is being restored
 
+pub use onrush_raft::ReplicaProgress;
+
 pub use self::{
     backup::{backup_parts, encode_backup_part},
     config::Config,

@@ -10,6 +10,7 @@ use crate::{
     cluster_control::ClusterControl,
     node_base::NodeBase,
     supervisor::{Stage, Supervisor},
+    watchdog::tasks::Task,
 };
 
 /// Loads the certificates that the catalog has, follows them, and orders new ones while this node leads.
@@ -25,7 +26,9 @@ pub(crate) fn start_acme(
     let parts = IssuerParts { store, control: control.clone(), vault: base.vault(), clock: Arc::clone(&base.clock) };
 
     let following = follower.clone().run(supervisor.stop_of(Stage::Work));
-    let ordering = Issuer::new(config, parts).run(supervisor.stop_of(Stage::Work));
+    let issuer = Issuer::new(config, parts);
+    base.watchdog.watch([(Task::CERTIFICATE_ORDERS, issuer.progress())]);
+    let ordering = issuer.run(supervisor.stop_of(Stage::Work));
     supervisor.spawn(Stage::Work, "certificates", async {
         tokio::join!(following, ordering);
         Ok(())

@@ -106,6 +106,7 @@ impl Node {
             metrics,
             calls: CallStats::new(node.counted_functions),
             health: Health::new(),
+            watchdog: Arc::default(),
             store_space: Arc::default(),
             gossip_socket,
             gossip_thread,

@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::Context as _;
 use onrush_catalog::Catalog;
+use onrush_progress::Progress;
 use onrush_proto::control::{ControlClient, IssuedCertificate};
 use onrush_seams::WallClock;
 use onrush_trust::{CertificateRenewal, PrivateNetwork};
@@ -34,6 +35,7 @@ pub(crate) struct CertificateRenewer {
     pub(crate) own_addresses: watch::Receiver<AdvertisedAddresses>,
     /// Nodes with this role have the authority's key.
     pub(crate) has_control_role: bool,
+    pub(crate) progress: Progress,
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     pub(crate) peers: ControlClient,
     pub(crate) clock: Arc<dyn WallClock>,
@@ -84,8 +86,12 @@ impl CertificateRenewer {
 
     /// Renews the certificate if it is due. Returns the time until the next check.
     async fn try_renewal(&self) -> Duration {
+        self.progress.start();
+        // For the wait for the catalog, and for one retry.
+        self.progress.allow(RETRY_INTERVAL * 2);
         match self.renew().await {
             Ok(is_renewed) => {
+                self.progress.finish();
                 if is_renewed {
                     info!("certificate renewed");
                 }
@@ -93,6 +99,7 @@ impl CertificateRenewer {
             }
             Err(error) => {
                 warn!(error = %format_args!("{error:#}"), "certificate cannot be renewed, trying again");
+                self.progress.fail(format_args!("{error:#}"));
                 RETRY_INTERVAL
             }
         }
@@ -207,6 +214,7 @@ pub(crate) mod tests {
             me: NodeId(2),
             own_addresses: watch::Sender::new(own_addresses).subscribe(),
             has_control_role: false,
+            progress: Progress::default(),
             catalog: watch::Sender::new(Arc::new(Catalog::default())).subscribe(),
             peers: ControlClient::new(PeerChannels::new(
                 cluster,

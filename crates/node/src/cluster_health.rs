@@ -2,6 +2,7 @@
 
 mod copies; // which nodes the copies depend on
 mod health_metrics;
+mod stalls; // tasks that make no progress
 mod warnings; // weaknesses that have cost nothing yet
 
 use std::{sync::Arc, time::Duration};
@@ -19,6 +20,7 @@ use tokio::{
 pub(crate) use self::copies::CopyCounter;
 use self::{
     copies::{CopyHolders, add_copies},
+    stalls::describe_stalls,
     warnings::find_warnings,
 };
 use crate::local_control::LocalControl;
@@ -89,6 +91,9 @@ impl HealthCollector {
         let ephemeral = catalog.nodes.values().filter(|node| node.roles.ephemeral).map(|node| node.id).collect();
         add_copies(&mut health, &copies, &CopyHolders { storage: &storage, ephemeral: &ephemeral });
         health.warnings.extend(find_warnings(&health, &catalog, &view, &voters));
+        let named = reports.iter().filter_map(|(node, report)| Some((catalog.nodes.get(node)?.name.as_str(), report)));
+        let stalls = named.flat_map(|(name, report)| report.stalls.iter().map(move |stall| (name, stall)));
+        health.warnings.extend(describe_stalls(stalls));
         health
     }
 

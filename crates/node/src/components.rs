@@ -44,6 +44,7 @@ use crate::{
     stores::build_store_context,
     supervisor::{Stage, Supervisor},
     waiting_rooms::start_room_reports,
+    watchdog::tasks::Task,
 };
 
 /// Builds all components and starts their background tasks. Clients are not served yet.
@@ -178,6 +179,7 @@ fn start_operator_tasks(node: &RunningNode, context: &NodeContext, supervisor: &
     start_room_reports(node, context, supervisor);
     start_time_records(&node.base, node.consensus.clone(), supervisor);
     if let Some(renewer) = context.build_certificate_renewer(&node.base) {
+        node.base.watchdog.watch([(Task::CERTIFICATE_RENEWAL, renewer.progress.clone())]);
         supervisor.spawn(Stage::Work, "certificate renewal", renewer.run(supervisor.stop_of(Stage::Work)));
     }
     if let Some(resets) = context.build_token_resets(&node.base, &control.local) {

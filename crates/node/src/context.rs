@@ -7,6 +7,7 @@ use onrush_blobs::LocalArtifactStore;
 use onrush_catalog::Catalog;
 use onrush_catalog_raft::Consensus;
 use onrush_gossip::GossipHandle;
+use onrush_progress::Progress;
 use onrush_proto::{control::ControlClient, peers::PeerChannels};
 use onrush_seams::{Network, WallClock};
 use onrush_types::{ClusterId, ClusterView, Label, NodeId};
@@ -62,6 +63,7 @@ impl NodeContext {
             me: self.me,
             own_addresses: base.own_addresses.subscribe(),
             has_control_role: base.settings.roles.control,
+            progress: Progress::default(),
             catalog: self.catalog.clone(),
             peers: ControlClient::new(self.connect_peers()),
             clock: Arc::clone(&self.clock),
@@ -103,6 +105,7 @@ impl NodeContext {
             audit,
             gossip,
             health: base.health.clone(),
+            watchdog: Arc::clone(&base.watchdog),
             drain_notice: base.settings.tune.node.drain_notice,
             catalog: self.catalog.clone(),
             clock: Arc::clone(&self.clock),

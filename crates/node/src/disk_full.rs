@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use onrush_progress::Progress;
 use onrush_system::{DiskLevel, DiskSpace};
 use rustix::{
     fs::{FallocateFlags, fallocate},
@@ -47,6 +48,7 @@ pub(crate) struct FailedGroups {
     released_bytes: AtomicU64,
     /// They return only with a restart, so the disk counts as full until then.
     wait_for_space: AtomicBool,
+    pub(crate) progress: Progress,
 }
 
 impl FailedGroups {
@@ -74,6 +76,7 @@ pub(crate) async fn wait_for_space<F: Future<Output = bool>>(
         return;
     }
     failed.wait_for_space.store(true, Ordering::Relaxed);
+    failed.progress.fail("they have stopped on a full disk");
     error!(
         needed_mib = needed.saturating_add(failed.released_bytes()) >> 20,
         "disk full: this node serves calls but receives no changes, and exits for a restart once there is space"

@@ -7,6 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{ActiveKeys, Catalog};
+use onrush_progress::Progress;
 use onrush_proto::control::ControlClient;
 use onrush_trust::{PrivateNetwork, Secret, TrustError};
 use onrush_types::NodeId;
@@ -26,6 +27,7 @@ pub(crate) struct KeySync {
     peers: ControlClient,
     /// The key ids from the catalog whose keys this node has and uses.
     synced: watch::Sender<ActiveKeys>,
+    pub(crate) progress: Progress,
 }
 
 impl KeySync {
@@ -35,7 +37,7 @@ impl KeySync {
         catalog: watch::Receiver<Arc<Catalog>>,
         peers: ControlClient,
     ) -> Arc<Self> {
-        Arc::new(Self { trust, me, catalog, peers, synced: watch::Sender::default() })
+        Arc::new(Self { trust, me, catalog, peers, synced: watch::Sender::default(), progress: Progress::default() })
     }
 
     /// The keys themselves, for a member that fetches them.
@@ -57,7 +59,9 @@ impl KeySync {
         let mut attempts = 0;
         loop {
             let catalog = changes.borrow_and_update().clone();
+            self.progress.start();
             let pause = if self.apply_catalog().await {
+                self.progress.finish();
                 attempts = 0;
                 Duration::MAX
             } else {

@@ -66,6 +66,7 @@ pub mod token_reset;
 mod traces; // for an OpenTelemetry collector
 mod udp_check; // finds firewalls that drop gossip
 mod waiting_rooms; // their reports, to the other gateways
+mod watchdog; // finds tasks that make no progress
 mod workflows;
 
 pub use self::{

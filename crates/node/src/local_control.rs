@@ -26,6 +26,7 @@ use tokio::{
 use crate::{
     health::{Health, Phase},
     key_sync::KeySync,
+    watchdog::Watchdog,
 };
 
 pub(crate) struct LocalControl {
@@ -40,6 +41,7 @@ pub(crate) struct LocalControl {
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) gossip: Arc<GossipHandle>,
     pub(crate) health: Health,
+    pub(crate) watchdog: Arc<Watchdog>,
     /// How long the other nodes may take to learn that this one drains.
     pub(crate) drain_notice: Duration,
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
@@ -135,6 +137,7 @@ impl LocalNode for LocalControl {
             is_draining: self.health.is_in(&Phase::Draining) || self.health.is_in(&Phase::Stopping),
             running_calls: running_calls.max(self.databases.count_unfinished()) as u64,
             clock_offset_ms: self.cluster_clock.deviation_ms(),
+            stalls: self.watchdog.stalls(),
         }
     }
 

@@ -12,7 +12,7 @@ use onrush_types::Label;
 
 use crate::{
     Settings, gossip_thread::GossipThread, guest_threads::GuestThreads, health::Health, own_addresses::OwnAddresses,
-    peer_server::PeerRoutes, store_guard::StoreSpace, telemetry, traces::TraceExporter,
+    peer_server::PeerRoutes, store_guard::StoreSpace, telemetry, traces::TraceExporter, watchdog::Watchdog,
 };
 
 /// The parts of a node that exist before it belongs to a cluster.
@@ -35,6 +35,7 @@ pub(crate) struct NodeBase {
     /// None if no collector is set.
     pub(crate) traces: Option<Arc<TraceExporter>>,
     pub(crate) health: Health,
+    pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) store_space: Arc<StoreSpace>,
     pub(crate) gossip_socket: GossipSocket,
     pub(crate) gossip_thread: GossipThread,

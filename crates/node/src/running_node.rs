@@ -6,7 +6,7 @@ use futures::future::join_all;
 use onrush_acme::CertificateFollower;
 use onrush_api::Api;
 use onrush_assets::Assets;
-use onrush_async_calls::{Dispatcher, EventFollower, EventSource, Scheduler};
+use onrush_async_calls::{Dispatcher, EventFollower, EventSource, QueueProgress, Scheduler};
 use onrush_blobs::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
 use onrush_catalog::CatalogStore;
@@ -40,6 +40,7 @@ use crate::{
     stop_handover::hand_over,
     supervisor::{Stage, Supervisor},
     telemetry,
+    watchdog::tasks::{Task, list_store_tasks},
 };
 
 const METRICS_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -83,6 +84,7 @@ impl RunningNode {
         let gossip = self.base.gossip_thread.spawn(gossip);
         supervisor.spawn(Stage::Membership, "gossip", async { Ok(gossip.await??) });
         let failed = Arc::<FailedGroups>::default();
+        self.start_watchdog(&artifacts, &failed, supervisor);
         self.start_consensus(Arc::clone(&failed), supervisor);
         self.start_stores(failed, supervisor);
         self.start_address_updates(supervisor);
@@ -107,6 +109,22 @@ impl RunningNode {
         }
     }
 
+    fn start_watchdog(&self, artifacts: &LocalArtifactStore, failed: &FailedGroups, supervisor: &mut Supervisor) {
+        let watchdog = &self.base.watchdog;
+        let QueueProgress { dispatch, upkeep, schedules } = self.data.calls.progress();
+        watchdog.watch([(Task::DISPATCH, dispatch), (Task::UPKEEP, upkeep), (Task::SCHEDULES, schedules)]);
+        watchdog.watch(list_store_tasks("artifacts", artifacts.progress()));
+        watchdog.watch(list_store_tasks("objects", self.data.objects.progress()));
+        watchdog.watch(self.data.objects.service_progress().map(|progress| (Task::S3_COLLECTION, progress)));
+        watchdog.watch(self.key_sync.as_ref().map(|key_sync| (Task::SHARED_KEYS, key_sync.progress.clone())));
+        watchdog.watch([(Task::STOPPED_REPLICAS, failed.progress.clone())]);
+
+        let groups = Arc::clone(&self.data.group_host);
+        let limit = self.base.settings.tune.node.stalled_after;
+        let checks = Arc::clone(watchdog).run(self.consensus.clone(), groups, limit, supervisor.stop_of(Stage::Work));
+        supervisor.spawn(Stage::Work, "watchdog", checks);
+    }
+
     /// Downloads static files before their first request, if this node is a gateway.
     pub(crate) fn start_prefetch(&self, assets: Arc<Assets>, supervisor: &mut Supervisor) {
         if self.base.settings.roles.gateway {
@@ -119,6 +137,7 @@ impl RunningNode {
         let replica = LocalReplica::new(Arc::clone(&self.data.group_host), StoreGroup::Calls);
         let invoke = CountedInvoke { next: self.router.clone(), calls: self.base.calls.clone() };
         let runner = Runner::new(self.data.workflows.clone(), replica.clone());
+        self.base.watchdog.watch([(Task::WORKFLOWS, runner.progress())]);
         supervisor.spawn(Stage::Work, "workflows", succeed(runner.run(supervisor.stop_of(Stage::Work))));
         let dispatcher = Dispatcher::new(self.data.calls.clone(), Arc::new(invoke), replica, self.gossip.view());
         let run = dispatcher.with_load_probe(self.router.clone()).run(supervisor.stop_of(Stage::Work));

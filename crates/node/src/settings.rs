@@ -155,6 +155,10 @@ pub struct NodeConfig {
     /// How long everything else may take to stop.
     #[serde(with = "humantime_serde")]
     pub stop_grace: Duration,
+    /// How long a replica or a background task may make no progress before it is reported as
+    /// [stalled](docs/operate/troubleshooting.md#a-task-has-stalled). Raise it if disks or links pause for longer.
+    #[serde(with = "humantime_serde")]
+    pub stalled_after: Duration,
     /// Threads for sockets, gRPC and quick functions. 0: one per core.
     pub io_threads: usize,
     /// Threads for other functions, and as many again for calls that must not wait behind calls of other namespaces. 0:
@@ -185,6 +189,7 @@ impl Default for NodeConfig {
             drain_notice: Duration::from_secs(2),
             drain_grace: Duration::from_secs(30),
             stop_grace: Duration::from_secs(10),
+            stalled_after: Duration::from_secs(30),
             io_threads: 0,
             guest_threads: 0,
             guest_niceness: 10,

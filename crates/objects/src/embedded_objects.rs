@@ -8,6 +8,7 @@ use onrush_blobs::{BackingStore, BlobCopies, CopySurvey, LocalArtifactStore, Rea
 use onrush_catalog::{ArtifactError, ArtifactStore, ByteStream};
 use onrush_invoke::Body;
 use onrush_kv::{Change, Consistency, KeyPage, KeyRange, KeyValueStore, StoreError, exceeded_content_quota};
+use onrush_progress::Progress;
 use onrush_seams::WallClock;
 use onrush_store_api::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
 use onrush_trust::Vault;
@@ -99,8 +100,13 @@ impl EmbeddedObjects {
             node.clone(),
         )
         .await?;
-        let service =
-            folder.map(|folder| S3Collector { folder, references, node, collect_after: config.collect_after });
+        let service = folder.map(|folder| S3Collector {
+            folder,
+            references,
+            node,
+            collect_after: config.collect_after,
+            progress: Progress::default(),
+        });
         Ok(Arc::new(Self {
             max_object: config.max_object.0,
             max_namespace: config.max_namespace.0,
@@ -116,6 +122,16 @@ impl EmbeddedObjects {
     /// The store of the content, for requests of other nodes.
     pub fn content(&self) -> Arc<dyn ArtifactStore> {
         self.content.clone()
+    }
+
+    /// The progress of the tasks that keep the content on this node.
+    pub fn progress(&self) -> onrush_blobs::StoreProgress {
+        self.content.progress()
+    }
+
+    /// The progress of deleting unused content in the S3 service, if there is one.
+    pub fn service_progress(&self) -> Option<Progress> {
+        self.service.as_ref().map(|service| service.progress.clone())
     }
 
     /// The size of the content on this node.

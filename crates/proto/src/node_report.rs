@@ -4,7 +4,7 @@ use onrush_stats::{
     CallActivity, CallCost, DrainEstimate, Durations, FunctionActivity, FunctionBacklog, FunctionLoad, FunctionUsage,
     NodeReport, StartFailure, WorkerLoad,
 };
-use onrush_types::{MemberReport, NodeId, ReplicaReport, VersionNumber};
+use onrush_types::{MemberReport, NodeId, ReplicaReport, Stall, VersionNumber};
 
 use crate::{
     control::{decode_name, encode_name},
@@ -72,7 +72,9 @@ pub(crate) fn encode_member_report(report: MemberReport) -> wire::MemberReport {
             snapshot_refusal: replica.snapshot_refusal,
         }
     };
+    let encode_stall = |Stall { task, seconds, error, remedy }| wire::Stall { task, seconds, error, remedy };
     wire::MemberReport {
+        stalls: report.stalls.into_iter().map(encode_stall).collect(),
         replicas: report.replicas.into_iter().map(encode_replica).collect(),
         draining: report.is_draining,
         running_calls: report.running_calls,
@@ -94,7 +96,9 @@ pub(crate) fn decode_member_report(report: wire::MemberReport) -> MemberReport {
             snapshot_refusal: replica.snapshot_refusal,
         }
     };
+    let decode_stall = |wire::Stall { task, seconds, error, remedy }| Stall { task, seconds, error, remedy };
     MemberReport {
+        stalls: report.stalls.into_iter().map(decode_stall).collect(),
         replicas: report.replicas.into_iter().map(decode_replica).collect(),
         is_draining: report.draining,
         running_calls: report.running_calls,

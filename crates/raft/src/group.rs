@@ -20,7 +20,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    Departure, GroupConfig, GroupError, PeerNetwork, RollbackDetector, StartError, StateMachine,
+    Departure, GroupConfig, GroupError, PeerNetwork, ReplicaProgress, RollbackDetector, StartError, StateMachine,
     campaign_block::CampaignBlocks,
     catch_up::CatchUp,
     linearizable_read::ReadQueues,
@@ -79,6 +79,7 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) leader_commit: AtomicU64,
     pub(crate) campaign_blocks: CampaignBlocks,
     pub(crate) catch_up: CatchUp,
+    pub(crate) progress: ReplicaProgress,
     /// Has a further reference for each table that is being received.
     pub(crate) receiving: Arc<()>,
     /// Stores and checks snapshots from the leader.
@@ -124,6 +125,7 @@ impl<S: StateMachine> RaftGroup<S> {
         log.purge_only_applied(applied.clone());
         let view_sender = state.view_sender();
         let snapshot = state.stored_snapshot();
+        let progress = ReplicaProgress { snapshot: snapshot.progress.clone(), ..ReplicaProgress::default() };
         let tables = state.tables();
         let clients = PeerClients::new(member, &config, Arc::clone(&network), view.clone(), bulk_worker);
         let PeerClients { removed, reachability, promises, sent_snapshots, bulk_worker, .. } = clients.clone();
@@ -147,6 +149,7 @@ impl<S: StateMachine> RaftGroup<S> {
             leader_commit: AtomicU64::default(),
             campaign_blocks: CampaignBlocks::default(),
             catch_up: CatchUp::default(),
+            progress,
             receiving: Arc::default(),
             bulk_worker,
             tables,
@@ -297,7 +300,10 @@ impl<S: StateMachine> RaftGroup<S> {
         let mut metrics = self.raft.metrics();
         let mut awaited = self.departure.map(|departure| (departure, self.block_campaigns()));
         let mut known_membership = None;
+        self.progress.log.start();
         loop {
+            // The core publishes its metrics at least once for each tick.
+            self.progress.log.advance();
             self.publish_voters();
             let membership = Arc::clone(&metrics.borrow().membership_config);
             if known_membership != *membership.log_id() {

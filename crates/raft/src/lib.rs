@@ -39,6 +39,7 @@ mod proposer; // batches proposals into entries and repeats them until they have
 mod raft_types; // openraft's types for a state machine
 mod reachability; // a leader that its followers cannot reach
 mod records; // messages to and from openraft's types: what is also stored
+mod replica_progress; // whether a replica makes progress
 mod rollback; // whether a peer's disk lacks what the peer has acknowledged
 mod seeded_runtime; // openraft's runtime with random numbers that a simulation can seed
 mod shrink_detector; // when a table gives back the space of deleted rows
@@ -64,6 +65,7 @@ pub use self::{
     peer_service::{CatalogServer, GroupRegistry, PeerService, RaftServer},
     pending_proposal::{CommittedBatch, ProposeFailure},
     raft_types::{LeaderId, LogId, Vote},
+    replica_progress::ReplicaProgress,
     rollback::{LogPosition, RollbackDetector},
     snapshot_transfer::TransferPacer,
     state_machine::{RowBatch, RowFormat, StateMachine, StateRows},

@@ -1,8 +1,9 @@
 //! Decides when a snapshot is built, and how much of the log it replaces. openraft would cut the log by the number of
 //! entries only, although an entry may have a megabyte, and also while a follower receives the snapshot before them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use onrush_table::Table;
 use onrush_types::NodeId;
 use openraft::error::Fatal;
 use parking_lot::Mutex;
@@ -11,6 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use crate::{
     RaftGroup, StateMachine,
     raft_types::LogId,
+    replica_progress::disk_time,
     shrink_detector::{ReclaimStep, ShrinkDetector},
 };
 
@@ -39,6 +41,9 @@ impl<S: StateMachine> RaftGroup<S> {
 
     async fn reclaim_space(&self, detector: &mut ShrinkDetector) -> Result<(), Fatal<u64>> {
         let Some(files) = self.snapshot.table_files() else { return Ok(()) };
+        let file_bytes = files.needs_compaction().then(|| files.file_bytes());
+        self.progress.compaction.observe(file_bytes, || disk_time(file_bytes.unwrap_or_default()));
+
         let state_bytes = S::estimated_bytes(&self.view.borrow());
         match detector.observe(state_bytes, Instant::now()) {
             Some(ReclaimStep::Flush) => self.raft.trigger().snapshot().await?,
@@ -58,6 +63,7 @@ impl<S: StateMachine> RaftGroup<S> {
             }
             None => (log_limit(storage.max_log.0, self.snapshot.bytes(), state_bytes), false),
         };
+        let new_bytes = S::table(&view).filter(|table| table.has_base()).map_or(state_bytes, Table::overlay_bytes);
         drop(view);
 
         let (in_snapshot, purged, followers) = {
@@ -66,7 +72,9 @@ impl<S: StateMachine> RaftGroup<S> {
             (index_of(metrics.snapshot), index_of(metrics.purged), metrics.replication.clone().unwrap_or_default())
         };
         let required = self.log_size.last_beyond(limit);
-        if is_flush_due || in_snapshot < required {
+        let is_snapshot_due = is_flush_due || in_snapshot < required;
+        self.observe_snapshots(is_snapshot_due, in_snapshot.unwrap_or_default(), new_bytes);
+        if is_snapshot_due {
             self.raft.trigger().snapshot().await?;
         }
 
@@ -75,10 +83,25 @@ impl<S: StateMachine> RaftGroup<S> {
         let by_count = in_snapshot.checked_sub(self.config.keep_behind_snapshot);
         let held = self.held_indexes(&followers, in_snapshot, state_bytes);
         let held = held.into_iter().filter(|index| Some(*index) >= purged);
-        match by_size.max(by_count).map(|wanted| held.fold(wanted.min(in_snapshot), u64::min)) {
-            Some(index) if Some(index) > purged => self.raft.trigger().purge_log(index).await,
-            Some(_) | None => Ok(()),
+        let last_unneeded = by_size.max(by_count).map(|wanted| held.fold(wanted.min(in_snapshot), u64::min));
+        let due = last_unneeded.filter(|index| Some(*index) > purged);
+        self.progress.purge.observe(due.map(|_| purged.unwrap_or_default()), || Duration::ZERO);
+        match due {
+            Some(index) => self.raft.trigger().purge_log(index).await,
+            None => Ok(()),
         }
+    }
+
+    /// `is_due` leaves out the snapshots that openraft starts by the number of entries. The next one writes about
+    /// `new_bytes`, after the pause that follows the previous one.
+    fn observe_snapshots(&self, is_due: bool, in_snapshot: u64, new_bytes: u64) {
+        let later_entries = self.applied_index().saturating_sub(in_snapshot);
+        let is_due = is_due || later_entries > self.config.snapshot_every;
+        let build_time = || {
+            let pause = self.snapshot.next_build().saturating_duration_since(Instant::now());
+            pause + disk_time(new_bytes.max(self.snapshot.bytes()))
+        };
+        self.progress.snapshot.observe(is_due.then_some(in_snapshot), build_time);
     }
 
     /// The indexes after which followers need the log, as long as that is cheaper to send than another snapshot.

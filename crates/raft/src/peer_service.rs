@@ -27,6 +27,7 @@ use crate::{
     messages::{self, SnapshotChunk, catalog_server::Catalog, raft_server::Raft, snapshot_chunk::Part},
     raft_types::{AppendRequest, Snapshot, SnapshotMeta, Vote, VoteRequest},
     records::{ProtobufRecord as _, read_required, read_snapshot_meta},
+    replica_progress::disk_time,
     snapshot_transfer::{SnapshotReceiver, invalid_chunk},
     status::refusal,
     storage::SnapshotFile,
@@ -183,6 +184,44 @@ impl<S: StateMachine> RaftGroup<S> {
         }
     }
 
+    async fn receive_snapshot(
+        &self,
+        head: messages::SnapshotHead,
+        chunks: Streaming<SnapshotChunk>,
+    ) -> Result<messages::SnapshotReply, Status> {
+        let vote: Vote = read_required(head.vote, "SnapshotHead", "vote")?;
+        self.check_leader(&vote)?;
+        let meta = head.meta.ok_or_else(|| invalid_chunk("meta"))?;
+        let _transfer = head.table_bytes.map(|_| self.block_campaigns_for_snapshot());
+        let mut receiver = SnapshotReceiver { chunks, progress: self.progress.catch_up.clone() };
+        let mut file = receiver.file(&meta, self.config.storage.max_snapshot.0).await?;
+        if let Some(bytes) = head.table_bytes {
+            info!(
+                state = S::NAME,
+                group = self.member.group.0,
+                mib = bytes >> 20,
+                "receiving a snapshot from the leader"
+            );
+            match receiver.table(Arc::clone(&self.tables), bytes, &self.bulk_worker).await {
+                Ok(table) => file = file.with_table(table),
+                Err(status) => return Err(self.refuse_slowly(status).await),
+            }
+        }
+        let meta = read_snapshot_meta(meta)?;
+        self.progress.catch_up.allow(disk_time(file.size().saturating_add(head.table_bytes.unwrap_or_default())));
+        match self.check_snapshot(&file, &meta).await {
+            Err(status) if file.table().is_some() => return Err(self.refuse_slowly(status).await),
+            checked => checked?,
+        }
+        let snapshot = Snapshot::<S> { meta, snapshot: Box::new(file) };
+        let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+        let reply = installed.map_err(|fatal| raft_stopped(&fatal))?;
+        if reply.vote == vote {
+            self.record_leader_contact();
+        }
+        Ok(messages::SnapshotReply { vote: Some(reply.vote.to_message()) })
+    }
+
     /// The leader sends its table again immediately, and a full or damaged disk does not get better that quickly.
     async fn refuse_slowly(&self, status: Status) -> Status {
         warn!(state = S::NAME, why = status.message(), "snapshot from the leader refused");
@@ -268,36 +307,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         head: messages::SnapshotHead,
         chunks: Streaming<SnapshotChunk>,
     ) -> Result<messages::SnapshotReply, Status> {
-        let vote: Vote = read_required(head.vote, "SnapshotHead", "vote")?;
-        self.check_leader(&vote)?;
-        let meta = head.meta.ok_or_else(|| invalid_chunk("meta"))?;
-        let _transfer = head.table_bytes.map(|_| self.block_campaigns_for_snapshot());
-        let mut receiver = SnapshotReceiver(chunks);
-        let mut file = receiver.file(&meta, self.config.storage.max_snapshot.0).await?;
-        if let Some(bytes) = head.table_bytes {
-            info!(
-                state = S::NAME,
-                group = self.member.group.0,
-                mib = bytes >> 20,
-                "receiving a snapshot from the leader"
-            );
-            match receiver.table(Arc::clone(&self.tables), bytes, &self.bulk_worker).await {
-                Ok(table) => file = file.with_table(table),
-                Err(status) => return Err(self.refuse_slowly(status).await),
-            }
-        }
-        let meta = read_snapshot_meta(meta)?;
-        match self.check_snapshot(&file, &meta).await {
-            Err(status) if file.table().is_some() => return Err(self.refuse_slowly(status).await),
-            checked => checked?,
-        }
-        let snapshot = Snapshot::<S> { meta, snapshot: Box::new(file) };
-        let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-        let reply = installed.map_err(|fatal| raft_stopped(&fatal))?;
-        if reply.vote == vote {
-            self.record_leader_contact();
-        }
-        Ok(messages::SnapshotReply { vote: Some(reply.vote.to_message()) })
+        self.progress.track_transfer(self.receive_snapshot(head, chunks)).await
     }
 
     async fn commit(&self, request: messages::CommitRequest) -> Result<messages::CommitReply, Status> {

@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures::{Stream, StreamExt as _, stream};
+use onrush_progress::Progress;
 use onrush_table::{BaseRows, Row, RowBytes, Table, all_keys, catch_read_error, successor};
 use onrush_types::Code;
 use onrush_wire_error::code_status;
@@ -133,7 +134,10 @@ fn decode_rows(mut chunk: &[u8]) -> Option<Vec<Row>> {
 }
 
 /// The chunks of a snapshot after its head.
-pub(crate) struct SnapshotReceiver(pub(crate) Streaming<SnapshotChunk>);
+pub(crate) struct SnapshotReceiver {
+    pub(crate) chunks: Streaming<SnapshotChunk>,
+    pub(crate) progress: Progress,
+}
 
 impl SnapshotReceiver {
     /// Receives the file. One that exceeds `max_bytes` or its announced size is refused immediately.
@@ -189,8 +193,9 @@ impl SnapshotReceiver {
     }
 
     async fn next_part(&mut self) -> Result<Option<Part>, Status> {
-        let chunk = timeout(CHUNK_TIMEOUT, self.0.message()).await;
+        let chunk = timeout(CHUNK_TIMEOUT, self.chunks.message()).await;
         let chunk = chunk.map_err(|_| Status::deadline_exceeded("the sender of the snapshot is silent"))??;
+        self.progress.allow(Duration::ZERO);
         Ok(chunk.and_then(|chunk| chunk.part))
     }
 }

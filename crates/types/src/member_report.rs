@@ -36,4 +36,22 @@ pub struct MemberReport {
     pub running_calls: u64,
     /// How far the machine's clock is ahead of the cluster's time; negative if it is behind.
     pub clock_offset_ms: i64,
+    /// The node's tasks that make no progress. The previous release reports none.
+    pub stalls: Vec<Stall>,
+}
+
+/// The prefix of the warnings of a status that describe a [`Stall`].
+pub const STALL_WARNING: &str = "stalled: ";
+
+/// A task of a replica, or another background task, whose work is due and makes no progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stall {
+    /// Its name, such as `keys.snapshot`.
+    pub task: String,
+    /// The time without progress.
+    pub seconds: u64,
+    /// The last error; none for a task that hangs.
+    pub error: Option<String>,
+    /// What an operator can do.
+    pub remedy: String,
 }

@@ -7,7 +7,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use onrush_async_calls::{ClockStep, ClockStepDetector};
 use onrush_kv::{KeySpace, StoreError, StoreReplica};
-use onrush_types::InvocationId;
+use onrush_progress::Progress;
+use onrush_types::{Code, InvocationId};
 use tokio::{
     task::{Id, JoinError, JoinSet},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
@@ -46,6 +47,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Runner {
     workflows: Arc<Workflows>,
     replica: Arc<dyn StoreReplica>,
+    progress: Progress,
 }
 
 /// The runner's in-memory state.
@@ -63,7 +65,12 @@ struct RunnerState {
 impl Runner {
     /// `replica` must be this node's replica of the store of calls.
     pub fn new(workflows: Arc<Workflows>, replica: Arc<dyn StoreReplica>) -> Self {
-        Self { workflows, replica }
+        Self { workflows, replica, progress: Progress::default() }
+    }
+
+    /// The progress of the runs that are due.
+    pub fn progress(&self) -> Progress {
+        self.progress.clone()
     }
 
     /// Reconciles runs until `stop` is cancelled. The next leader picks up unfinished work.
@@ -91,9 +98,13 @@ impl Runner {
             }
             leading_at = store_state.as_ref().map(|leading| leading.revision);
 
+            self.progress.start();
             if let Some(store_state) = store_state {
                 self.spawn_reconciles(&store_state, now_ms, &mut state);
                 self.run_upkeep(&store_state, now_ms, &mut state).await;
+            }
+            if state.reconciles.is_empty() {
+                self.progress.finish();
             }
         }
     }
@@ -110,8 +121,10 @@ impl Runner {
                 return;
             }
             if !state.runs.values().any(|busy| *busy == run) {
+                self.progress.allow(RECONCILE_TIMEOUT);
                 let reconcile = reconcile_run(
                     Arc::clone(&self.workflows),
+                    self.progress.clone(),
                     Arc::clone(store_state),
                     now_ms,
                     state.clock_step,
@@ -158,6 +171,7 @@ impl RunnerState {
 /// Reconciles one run against this state of the store, and backs off after a failure.
 async fn reconcile_run(
     workflows: Arc<Workflows>,
+    progress: Progress,
     store_state: Arc<KeySpace>,
     now_ms: u64,
     clock_step: Option<ClockStep>,
@@ -167,16 +181,23 @@ async fn reconcile_run(
     let view = RunsView::new(&store_state, now_ms);
     // After a failure, the run's due rows remain, so it is reconciled again.
     match timeout(RECONCILE_TIMEOUT, workflows.reconcile(&view, run, &due, clock_step)).await {
-        Ok(Ok(())) => {}
+        Ok(Ok(())) => progress.advance(),
         Ok(Err(StoreError::Conflict(conflict))) => {
             debug!(%run, %conflict, "run has changed meanwhile");
             sleep(CONFLICT_BACKOFF).await;
         }
         Ok(Err(error)) => {
             warn!(%run, %error, "run of a workflow cannot advance, trying again");
+            // A namespace without space is not a fault of the node.
+            if !matches!(error.code(), Code::RateLimited | Code::TooLarge) {
+                progress.fail(format_args!("run {run}: {error}"));
+            }
             sleep(ERROR_BACKOFF).await;
         }
-        Err(_) => warn!(%run, "reconcile of a run timed out, trying again"),
+        Err(_) => {
+            warn!(%run, "reconcile of a run timed out, trying again");
+            progress.fail(format_args!("run {run} timed out"));
+        }
     }
 }
 

@@ -52,6 +52,7 @@ impl Dispatcher {
             let writes = join_additions(batch.iter().flat_map(|transition| transition.writes.iter().cloned()));
             match self.queue.parts.keys.write(&self.queue.store, writes).await {
                 Ok(written) => {
+                    self.queue.progress.dispatch.advance();
                     batch.into_iter().for_each(|transition| self.apply(transition, written.revision, state));
                     return;
                 }
@@ -64,6 +65,7 @@ impl Dispatcher {
                 }
                 Err(error) => {
                     warn!(%error, steps = batch.len(), "calls cannot be written, trying again");
+                    self.queue.progress.dispatch.fail(&error);
 
                     // Starts are not retried: a later round selects those calls again.
                     let starting = batch.extract_if(.., |transition| matches!(transition.effect, Effect::Start(_)));

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_kv::{Change, Condition, KeySpace, StoreError, StoreReplica, Write};
-use onrush_types::{InvocationId, Overlap};
+use onrush_types::{Code, InvocationId, Overlap};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, warn};
@@ -109,6 +109,7 @@ impl Scheduler {
                 schedules = self.read_schedules(&catalog.borrow_and_update().clone());
             }
 
+            self.queue.progress.schedules.start();
             let delay = match self.replica.leading_state() {
                 None => {
                     was_leading = false;
@@ -124,6 +125,7 @@ impl Scheduler {
                     self.finish_round(round).await
                 }
             };
+            self.queue.progress.schedules.finish();
             if stop.run_until_cancelled(sleep(delay)).await.is_none() {
                 return;
             }
@@ -226,6 +228,7 @@ impl Scheduler {
 
         match written {
             Ok(()) => {
+                self.queue.progress.schedules.advance();
                 reports.report_working();
                 metrics::count_ticks("fired", u64::from(call.is_some()));
                 metrics::count_ticks("missed", missed);
@@ -241,6 +244,10 @@ impl Scheduler {
             }
             Err(error) => {
                 reports.report_failure(&format!("the schedule cannot be written: {error}"));
+                // A namespace that floods is not a fault of the node.
+                if error.code() != Code::Overloaded {
+                    self.queue.progress.schedules.fail(error);
+                }
                 false
             }
         }

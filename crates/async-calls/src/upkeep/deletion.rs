@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use onrush_kv::{Key, Write};
-use onrush_types::InvocationId;
+use onrush_types::{Code, InvocationId};
 use tracing::debug;
 
 use crate::{
@@ -72,8 +72,12 @@ impl CallQueue {
         for part in writes.chunks(MAX_BATCH.writes) {
             if let Err(error) = self.parts.keys.write(&self.store, part.to_vec()).await {
                 debug!(%error, "upkeep of calls was not written, trying again");
+                if error.code() != Code::Conflict {
+                    self.progress.upkeep.fail(error);
+                }
                 return false;
             }
+            self.progress.upkeep.advance();
         }
         true
     }

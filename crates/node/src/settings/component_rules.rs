@@ -110,6 +110,9 @@ impl Ranges<'_> {
 
     fn check_execution(&mut self, tune: &ComponentSettings) {
         let ComponentSettings { wasm, worker, router, .. } = tune;
+        if tune.node.stalled_after < Duration::from_secs(2) {
+            self.add("node.stalled-after", "must be at least 2s");
+        }
         self.between("node.guest-niceness", tune.node.guest_niceness, 0..=19);
         self.between("worker.function-share", worker.function_share, 1..=100);
         self.between("worker.namespace-share", worker.namespace_share, 1..=100);

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 use futures::TryStreamExt as _;
 use onrush_blobs::{BlobReferences as _, StoreContext};
 use onrush_catalog::ArtifactError;
+use onrush_progress::Progress;
 use onrush_types::{Backoff, Digest};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -19,12 +20,16 @@ const BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duratio
 /// How long deletions rely on a check of the folder's owner.
 const OWNER_MAX_AGE: Duration = Duration::from_secs(1);
 
+/// How long the list of a large bucket may take.
+const LIST_TIME: Duration = Duration::from_hours(1);
+
 pub(crate) struct S3Collector {
     pub(crate) folder: Arc<S3Folder>,
     pub(crate) references: Arc<ContentReferences>,
     pub(crate) node: StoreContext,
     /// How long content without an object is kept, and the time between two rounds.
     pub(crate) collect_after: Duration,
+    pub(crate) progress: Progress,
 }
 
 /// The content that the last round has found unused.
@@ -44,11 +49,14 @@ impl S3Collector {
         let mut unused = UnusedContent::default();
         let mut backoff = Duration::ZERO;
         loop {
+            self.progress.start();
             if let Err(error) = self.collect(&mut unused).await {
+                self.progress.fail(&error);
                 backoff = BACKOFF.next_delay(backoff).min(self.collect_after);
                 warn!(%error, retry_in = ?backoff, "failed to compare the S3 bucket with the objects");
                 sleep(backoff).await;
             } else {
+                self.progress.finish();
                 backoff = Duration::ZERO;
                 sleep(self.collect_after).await;
             }
@@ -60,6 +68,7 @@ impl S3Collector {
         // Fails if the catalog has stopped, which the check of the owner reports.
         let _is_formed = catalog.wait_for(|catalog| catalog.cluster.is_some()).await.is_ok();
         let may_write = self.folder.may_write(Duration::ZERO).await?;
+        self.progress.allow(LIST_TIME);
         // Before the objects are listed: each upload sends its content first.
         let stored = self.folder.list().await?;
         let is_first_node = self.node.view.borrow().alive().all(|node| node.id >= self.node.me);
@@ -73,6 +82,7 @@ impl S3Collector {
         let started = Instant::now();
         let mut batches = self.references.list();
         while let Some(batch) = batches.try_next().await? {
+            self.progress.allow(Duration::ZERO);
             for blob in batch {
                 candidates.remove(&blob.artifact.digest);
             }
@@ -96,6 +106,7 @@ impl S3Collector {
             // The same content may have been uploaded again.
             if self.folder.service.find(*digest).await?.is_some_and(|found| found.modified_s == since.modified_s) {
                 self.folder.delete(*digest).await?;
+                self.progress.advance();
                 deleted += 1;
             }
         }

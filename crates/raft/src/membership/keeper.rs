@@ -35,7 +35,10 @@ impl<S: StateMachine> RaftGroup<S> {
         let mut ticks = interval(self.config.membership_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+            let progress = &self.progress.membership;
+            progress.start();
             if self.leadership() != Leadership::Leader {
+                progress.finish();
                 stop.run_until_cancelled(self.wait_until_elected()).await;
                 // The next leader observes for itself: what this node saw before it was cut off proves nothing.
                 observed = Observations::default();
@@ -44,7 +47,10 @@ impl<S: StateMachine> RaftGroup<S> {
                 continue;
             }
             let has_own_lease = observed.since.get_or_insert_with(Instant::now).elapsed() < self.config.election_max;
-            let Some(change) = self.next_membership_change(&target, liveness(), &mut observed) else { continue };
+            let Some(change) = self.next_membership_change(&target, liveness(), &mut observed) else {
+                progress.finish();
+                continue;
+            };
             // openraft gives a new leader a lease against itself, so it would refuse its vote to the successor.
             if has_own_lease && matches!(change, MembershipChange::HandOver(_)) {
                 continue;
@@ -54,8 +60,11 @@ impl<S: StateMachine> RaftGroup<S> {
             let changed = timeout(self.config.longest_wait, self.change_membership(change, &mut observed));
             match stop.run_until_cancelled(changed).await {
                 None => return,
-                Some(Ok(Ok(()))) => {}
-                Some(Ok(Err(why))) => debug!(why, "membership change failed, checking again"),
+                Some(Ok(Ok(()))) => progress.finish(),
+                Some(Ok(Err(why))) => {
+                    debug!(why, "membership change failed, checking again");
+                    progress.fail(why);
+                }
                 Some(Err(_)) => debug!("membership change takes long, checking again"),
             }
         }

@@ -210,6 +210,11 @@ impl TableFiles for RocksDbTable {
         }
     }
 
+    fn needs_compaction(&self) -> bool {
+        let is_set = |property: &str| self.db().property_int_value(property).is_ok_and(|value| value > Some(0));
+        is_set("rocksdb.num-running-compactions") || is_set("rocksdb.compaction-pending")
+    }
+
     fn set_kept(&self, is_kept: bool) {
         self.is_kept.store(is_kept, Ordering::SeqCst);
     }

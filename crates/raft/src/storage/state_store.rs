@@ -287,6 +287,7 @@ impl<S: StateMachine> SnapshotBuilder<S> {
             match flushed {
                 Err(StorageFault::Io(error)) if error.kind() == io::ErrorKind::StorageFull && is_conversion => {
                     warn!(state = S::NAME, %error, "state stays in memory until the disk has space for its table");
+                    self.current.snapshot.progress.fail(error);
                 }
                 flushed => return flushed,
             }

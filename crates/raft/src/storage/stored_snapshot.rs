@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use onrush_progress::Progress;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::info;
@@ -42,6 +43,8 @@ pub(crate) struct StoredSnapshot {
     next_build: Mutex<Instant>,
     /// The stored snapshot, if it has a table. That stays open.
     with_table: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
+    /// Of the next snapshot.
+    pub(crate) progress: Progress,
 }
 
 impl StoredSnapshot {
@@ -53,6 +56,7 @@ impl StoredSnapshot {
             last_index: AtomicU64::new(0),
             next_build: Mutex::new(Instant::now()),
             with_table: Mutex::default(),
+            progress: Progress::default(),
         };
         if let Some((meta, file)) = found {
             snapshot.remember(&meta, &file);

@@ -49,6 +49,10 @@ pub(crate) trait TableFiles: Send + Sync {
     fn file_bytes(&self) -> u64;
     /// Frees the space of deleted rows that no reader sees, in the background.
     fn start_compaction(self: Arc<Self>);
+    /// Whether a compaction is running or due.
+    fn needs_compaction(&self) -> bool {
+        false
+    }
     /// A table that is not kept is deleted after its last reader.
     fn set_kept(&self, is_kept: bool);
 }

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use http::{Request, header::DATE};
 use onrush_api::views::{CertificateView, NodeView, StatusView};
 use onrush_proto::v1::{DescribeHeldRequest, HeldWork};
+use onrush_types::STALL_WARNING;
 use reqwest::Body;
 use tokio::time::timeout;
 
@@ -99,7 +100,10 @@ fn check_status(status: &StatusView) -> Vec<Finding> {
     findings.extend(status.certificates.iter().filter_map(check_certificate));
     for warning in &status.warnings {
         let (found, remedy) = warning.split_once(". ").unwrap_or((warning, "See docs/operate/nodes.md"));
-        findings.push(Finding::note("cluster", found, remedy));
+        findings.push(match found.strip_prefix(STALL_WARNING) {
+            Some(found) => Finding::wrong("stalled", found, remedy),
+            None => Finding::note("cluster", found, remedy),
+        });
     }
     // Ephemeral nodes come and go by themselves.
     let nodes: Vec<_> = status.nodes.iter().filter(|node| node.state() == "ready" || !node.is_ephemeral()).collect();

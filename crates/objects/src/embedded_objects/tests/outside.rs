@@ -39,6 +39,7 @@ impl Fixture {
     async fn collect(&self, unused: &mut UnusedContent) {
         let S3Collector { folder, references, node, .. } = self.store.service.as_ref().unwrap();
         let collector = S3Collector {
+            progress: onrush_progress::Progress::default(),
             folder: folder.clone(),
             references: references.clone(),
             node: node.clone(),
