@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use onrush_catalog::Catalog;
-use onrush_kv::{Change, Condition, Consistency, Entry, Key, KeyRange, KeySpace, StoreError, Write};
+use onrush_kv::{Change, Condition, Consistency, Entry, Key, KeyRange, KeyReader, StoreError, Write};
 use onrush_types::{Code, InvocationId, Label, StoreName, TriggerSource};
 
 use crate::{
@@ -86,7 +86,7 @@ impl CallsView<'_> {
 /// Returns the writes that hold all restored calls and the triggers that could start more, and their counts. Pure. The
 /// writes are made as they are needed, since there are two for each call.
 pub fn hold_calls<'a>(
-    state: &'a KeySpace,
+    state: KeyReader<'a>,
     store: &'a StoreName,
     catalog: &Catalog,
 ) -> (impl Iterator<Item = Write> + use<'a>, HeldWork) {

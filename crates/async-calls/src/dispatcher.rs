@@ -25,7 +25,7 @@ use std::{
 
 use onrush_catalog::serves;
 use onrush_invoke::{Invoke, LoadProbe};
-use onrush_kv::{KeySpace, StoreReplica, Write};
+use onrush_kv::{KeyReader, KeySpace, StoreReplica, Write};
 use onrush_types::{ClusterView, FunctionName, InvocationId, NodeId};
 use tokio::{
     sync::{mpsc, watch},
@@ -237,10 +237,16 @@ impl Dispatcher {
     /// `store_state` is `None` unless this node is the leader.
     async fn run_round(&self, store_state: Option<Arc<KeySpace>>, state: &mut DispatcherState) {
         let is_leading = store_state.is_some();
-        let transitions = match store_state {
-            Some(store_state) => store_state.read_in_place(|| self.plan_transitions(Some(&store_state), state)),
-            None => self.plan_transitions(None, state),
-        };
+        let mut transitions = Vec::new();
+        let mut plan = |reader: Option<KeyReader<'_>>| self.plan_transitions(reader, state, &mut transitions);
+        match store_state {
+            Some(store_state) => {
+                if let Err(error) = store_state.read_in_place(|reader| plan(Some(reader))) {
+                    self.queue.progress.dispatch.fail(error);
+                }
+            }
+            None => plan(None),
+        }
         self.probe_for_stalled(state);
         self.queue.attempts.set_count(state.in_flight() + transitions.len());
 
@@ -286,18 +292,23 @@ impl Dispatcher {
         }
     }
 
-    /// Computes the transitions of one round.
-    fn plan_transitions(&self, store_state: Option<&KeySpace>, state: &mut DispatcherState) -> Vec<Transition> {
+    /// Adds the transitions of one round. The ends of attempts come first, so they are written also if a read fails.
+    fn plan_transitions(
+        &self,
+        store_state: Option<KeyReader<'_>>,
+        state: &mut DispatcherState,
+        transitions: &mut Vec<Transition>,
+    ) {
         let now_ms = self.now_ms();
         state.clock_step = state.clock_step_detector.observe(now_ms);
 
-        let mut transitions = std::mem::take(&mut state.unwritten);
+        transitions.append(&mut state.unwritten);
         let ended = state.ended.iter().map(|finished| finished.id).collect();
         for FinishedAttempt { id, running, outcome } in std::mem::take(&mut state.ended) {
             transitions.push(self.settle(id, running, outcome, state.clock_step));
         }
 
-        let Some(store_state) = store_state else { return transitions };
+        let Some(store_state) = store_state else { return };
         let view = CallsView { state: store_state, store: &self.queue.store, now_ms };
         let changing = transitions.iter().map(|transition| transition.id).collect();
         transitions.extend(self.recover(view, state, &changing));
@@ -305,7 +316,6 @@ impl Dispatcher {
         if self.may_start() {
             transitions.extend(self.start_due(view, state, &ended));
         }
-        transitions
     }
 
     fn now_ms(&self) -> u64 {

@@ -90,7 +90,7 @@ impl KeyValueStore for LimitedStore {
         // No batch is larger than this.
         if trial.stored_bytes(None) + (2 << 20) > self.quota.total_bytes {
             let proposal = Proposal { store: store.clone(), quota: self.quota, ..proposal(0, writes.clone()) };
-            trial.apply(&proposal).into_result()?;
+            trial.apply(&proposal)?.into_result()?;
         }
         self.keys.write(store, writes).await
     }

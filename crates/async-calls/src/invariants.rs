@@ -22,7 +22,7 @@ use crate::{
 /// Describes the first violated invariant.
 pub fn check_rows(state: &KeySpace) -> Result<(), String> {
     let store = calls_store();
-    let view = CallsView { state, store: &store, now_ms: 0 };
+    let view = CallsView { state: state.reader(), store: &store, now_ms: 0 };
     let mut calls = Vec::new();
     for (key, entry) in view.entries("c/") {
         let id: Option<InvocationId> = key.as_str().get(2..).and_then(|id| id.parse().ok());

@@ -24,7 +24,7 @@
 //! A `w/` row is a hint to check a call at that time. It may be stale, and an extra check is harmless.
 
 use bytes::Bytes;
-use onrush_kv::{Entry, Key, KeySpace, StoreError};
+use onrush_kv::{Entry, Key, KeyReader, StoreError};
 use onrush_types::{DEFAULT_NAMESPACE, FunctionName, InvocationId, Label, StoreName};
 
 use crate::{
@@ -279,7 +279,7 @@ impl Turn {
 /// Reads calls from a copy of the state.
 #[derive(Clone, Copy)]
 pub(crate) struct CallsView<'a> {
-    pub(crate) state: &'a KeySpace,
+    pub(crate) state: KeyReader<'a>,
     pub(crate) store: &'a StoreName,
     pub(crate) now_ms: u64,
 }
@@ -406,7 +406,7 @@ impl<'a> CallsView<'a> {
 
 #[cfg(test)]
 mod tests {
-    use onrush_kv::{Change, Write, fake::proposal};
+    use onrush_kv::{Change, KeySpace, Write, fake::proposal};
 
     use super::*;
 
@@ -425,9 +425,9 @@ mod tests {
                 Write::new(queue(receiver).row(due_ms, InvocationId::new()), change)
             };
             let writes = vec![row(1_000), row(IMMEDIATELY), row(IMMEDIATELY), row(IMMEDIATELY), row(2), row(1)];
-            state.apply(&onrush_kv::Proposal { store: store.clone(), ..proposal(1, writes) });
+            state.apply(&onrush_kv::Proposal { store: store.clone(), ..proposal(1, writes) }).unwrap();
         }
-        let view = CallsView { state: &state, store: &store, now_ms: 10 };
+        let view = CallsView { state: state.reader(), store: &store, now_ms: 10 };
         let mut found = Vec::new();
         let mut next = view.next_queue(None);
         while let Some(row) = next {

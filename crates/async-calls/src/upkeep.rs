@@ -5,7 +5,7 @@ mod deletion; // evicts results
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_kv::StoreReplica;
+use onrush_kv::{KeySpace, ReadError, StoreReplica};
 use tokio::time::{sleep, timeout};
 
 pub(crate) use self::deletion::EarlyDeletion;
@@ -32,11 +32,9 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
             continue;
         };
 
-        space.enforce(&queue, &state).await;
-        let catalog = Arc::clone(&queue.parts.catalog.borrow());
-        let view = CallsView { state: &state, store: &queue.store, now_ms: 0 };
-        queue.write_changes(delete_ended_pauses(view, &catalog)).await;
-        queue.write_changes(state.read_in_place(|| counters.deletions(view))).await;
+        if let Err(error) = run_round(&queue, &state, &mut space, &mut counters).await {
+            progress.fail(error);
+        }
         progress.finish();
 
         let revision = state.revision;
@@ -44,4 +42,22 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
         let _has_changed = timeout(IDLE_INTERVAL, replica.wait_for_change(revision)).await.is_ok();
         sleep(MIN_INTERVAL).await;
     }
+}
+
+async fn run_round(
+    queue: &Arc<CallQueue>,
+    state: &KeySpace,
+    space: &mut SpaceKeeper,
+    counters: &mut CounterSweep,
+) -> Result<(), ReadError> {
+    space.enforce(queue, state).await?;
+
+    let catalog = Arc::clone(&queue.parts.catalog.borrow());
+    let (pauses, unused_counters) = state.read_in_place(|state| {
+        let view = CallsView { state, store: &queue.store, now_ms: 0 };
+        (delete_ended_pauses(view, &catalog), counters.deletions(view))
+    })?;
+    queue.write_changes(pauses).await;
+    queue.write_changes(unused_counters).await;
+    Ok(())
 }

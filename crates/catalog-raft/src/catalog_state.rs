@@ -14,7 +14,7 @@ use onrush_proto::{
     },
     internal,
 };
-use onrush_raft::{FormatError, RowBatch, RowFormat, StateMachine, StateRows, storage::StorageFault};
+use onrush_raft::{FormatError, ReadError, RowBatch, RowFormat, StateMachine, StateRows, storage::StorageFault};
 use onrush_types::{ClusterVersion, DatabaseName, FunctionName, Label, NodeId, RouteName, SecretName, WorkflowName};
 use prost::Message;
 
@@ -169,7 +169,7 @@ impl StateMachine for CatalogState {
     const NEWEST_VERSION: ClusterVersion = ClusterVersion::NEWEST;
     const ROWS: Option<RowFormat<Self>> = Some(RowFormat { load: Self::load, write_changes: Self::write_changes });
 
-    fn apply(&mut self, proposal: &Proposal) -> Committed {
+    fn apply(&mut self, proposal: &Proposal) -> Result<Committed, ReadError> {
         let catalog = Arc::make_mut(&mut self.catalog);
         let remembered = catalog.request_order.len();
         let added = usize::from(!catalog.requests.contains_key(&proposal.request));
@@ -177,7 +177,7 @@ impl StateMachine for CatalogState {
         let dropped = (remembered + added).saturating_sub(catalog.request_order.len());
         self.requests.end += to_u64(added);
         self.requests.start += to_u64(dropped);
-        committed
+        Ok(committed)
     }
 
     fn view(&self) -> &Arc<Catalog> {

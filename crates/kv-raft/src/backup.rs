@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use onrush_kv::{Entry, EntryKey, KeySpace, StoreError, catch_read_error, stored_bytes};
+use onrush_kv::{Entry, EntryKey, KeyReader, KeySpace, StoreError, stored_bytes};
 use onrush_proto::{
     group_snapshots::{GroupSnapshotsClient, LocalSnapshots, PartStream},
     stores::encode_entries,
@@ -70,7 +70,7 @@ pub fn backup_parts(state: Arc<KeySpace>) -> PartStream {
         let state = Arc::clone(&state);
         async move {
             let may_block = state.table.may_block();
-            let read = move || catch_read_error(|| read_part(&state, after.as_ref()));
+            let read = move || state.read(|reader| read_part(reader, after.as_ref()));
             let part = if may_block { spawn_blocking(read).await.map_err(internal_error)? } else { read() };
             let Some((part, last)) = part.map_err(internal_error)? else { return Ok(None) };
 
@@ -82,7 +82,7 @@ pub fn backup_parts(state: Arc<KeySpace>) -> PartStream {
 }
 
 /// The part after a key, and its own last key.
-fn read_part(state: &KeySpace, after: Option<&EntryKey>) -> Option<(Bytes, EntryKey)> {
+fn read_part(state: KeyReader<'_>, after: Option<&EntryKey>) -> Option<(Bytes, EntryKey)> {
     let mut live = state.entries_after(after).filter(|(_, entry)| !entry.is_expired(state.time_ms));
     let mut entries = Vec::new();
     let mut bytes = 0;
@@ -93,7 +93,7 @@ fn read_part(state: &KeySpace, after: Option<&EntryKey>) -> Option<(Bytes, Entry
         entries.push((key, entry));
     }
     let last = entries.last()?.0.clone();
-    Some((encode_backup_part(state, entries), last))
+    Some((encode_backup_part(&state, entries), last))
 }
 
 /// A part with these entries, and with the revision and the time of `head`.

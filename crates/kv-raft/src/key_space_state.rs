@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use onrush_kv::{Accounting, Change, KeySpace, Outcome, Proposal, Write};
+use onrush_kv::{Accounting, Change, KeySpace, Outcome, Proposal, ReadError, Write};
 use onrush_proto::{
     internal,
     stores::{decode_key_space, encode_key_space},
@@ -31,8 +31,8 @@ impl KeySpaceState {
         Self { keys: Arc::new(keys) }
     }
 
-    pub(crate) fn set_accounting(&mut self, accounting: Accounting) {
-        Arc::make_mut(&mut self.keys).set_accounting(accounting);
+    pub(crate) fn set_accounting(&mut self, accounting: Accounting) -> Result<(), ReadError> {
+        Arc::make_mut(&mut self.keys).set_accounting(accounting)
     }
 }
 
@@ -45,7 +45,7 @@ impl StateMachine for KeySpaceState {
     const NEWEST_VERSION: ClusterVersion = ClusterVersion::NEWEST;
     const ROWS: Option<RowFormat<Self>> = None;
 
-    fn apply(&mut self, proposal: &Proposal) -> Outcome {
+    fn apply(&mut self, proposal: &Proposal) -> Result<Outcome, ReadError> {
         Arc::make_mut(&mut self.keys).apply(proposal)
     }
 
@@ -65,8 +65,8 @@ impl StateMachine for KeySpaceState {
         Arc::make_mut(&mut self.keys).table = table;
     }
 
-    fn matches_table(&self) -> bool {
-        self.keys.matches_checksum()
+    fn matches_table(&self) -> Result<bool, ReadError> {
+        self.keys.read(|reader| reader.matches_checksum())
     }
 
     fn estimated_bytes(keys: &KeySpace) -> u64 {
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn a_snapshot_reads_back() {
         let mut state = KeySpaceState::default();
-        state.apply(&proposal(1, vec![write("a", Some("1")), write("b", Some("2"))]));
+        state.apply(&proposal(1, vec![write("a", Some("1")), write("b", Some("2"))])).unwrap();
         assert_eq!(KeySpaceState::decode_snapshot(&state.encode_snapshot()), Ok(state));
     }
 
@@ -163,7 +163,7 @@ mod tests {
         let mut state = KeySpaceState::default();
         for (stamp, disk_bytes, version) in [(None, 0, 7), (Some(STAMP), 0, 8), (Some(STAMP), 1, 9)] {
             let proposal = Proposal { stamp, disk_bytes, ..proposal(1, vec![write("a", Some("1"))]) };
-            state.apply(&proposal);
+            state.apply(&proposal).unwrap();
             assert_eq!(KeySpaceState::required_version(&proposal), ClusterVersion(version));
             assert_eq!(state.encode_snapshot()[0], version);
         }

@@ -116,7 +116,7 @@ mod tests {
     fn state_with_key() -> KeySpace {
         let mut state = KeySpace::default();
         let write = Write::new("a".parse().unwrap(), Change::Set { value: "x".into(), expires_ms: None });
-        state.apply(&proposal(1, vec![write]));
+        state.apply(&proposal(1, vec![write])).unwrap();
         state
     }
 

@@ -57,7 +57,7 @@ impl StoppedGroup {
             let (EntryKey { store, key }, entry) = entry?;
             // The parts of older builds do not have the group's revision.
             self.state.revision = self.state.revision.max(entry.revision);
-            self.state.insert(&store, &key, entry);
+            self.state.insert(&store, &key, entry).map_err(io::Error::from)?;
         }
         Ok(self.limit_memory()?)
     }
@@ -67,11 +67,13 @@ impl StoppedGroup {
     /// # Errors
     /// The disk's.
     pub fn retain(&mut self, mut keep: impl FnMut(&EntryKey, &Entry) -> bool) -> io::Result<()> {
-        for (key, _) in self.state.clone().entries().filter(|(key, entry)| !keep(key, entry)) {
-            self.state.remove(&key.store, &key.key);
-            self.limit_memory()?;
-        }
-        Ok(())
+        self.state.clone().read(|before| {
+            for (key, _) in before.entries().filter(|(key, entry)| !keep(key, entry)) {
+                self.state.remove(&key.store, &key.key)?;
+                self.limit_memory()?;
+            }
+            Ok(())
+        })?
     }
 
     /// Sets and deletes keys, with one new revision. Unlike a proposal, this has no conditions and no quota, and does
@@ -85,9 +87,9 @@ impl StoppedGroup {
             self.state.revision = revision;
             match change {
                 Change::Set { value, expires_ms } => {
-                    self.state.insert(store, &key, Entry { value, revision, expires_ms, content_bytes: 0 });
+                    self.state.insert(store, &key, Entry { value, revision, expires_ms, content_bytes: 0 })?;
                 }
-                Change::Delete => self.state.remove(store, &key),
+                Change::Delete => self.state.remove(store, &key)?,
                 Change::SetReference { .. } | Change::Add { .. } => unreachable!("restores only set and delete keys"),
             }
             self.limit_memory()?;
@@ -100,12 +102,14 @@ impl StoppedGroup {
     /// # Errors
     /// The disk's.
     pub fn charge(&mut self, accounting: Accounting) -> io::Result<()> {
-        self.state.set_accounting(accounting);
-        for (key, charge) in self.state.clone().outdated_charges() {
-            self.state.set_charge(&key.store, &key.key, charge);
-            self.limit_memory()?;
-        }
-        Ok(())
+        self.state.set_accounting(accounting)?;
+        self.state.clone().read(|before| {
+            for (key, charge) in before.outdated_charges() {
+                self.state.set_charge(&key.store, &key.key, charge)?;
+                self.limit_memory()?;
+            }
+            Ok(())
+        })?
     }
 
     fn limit_memory(&mut self) -> io::Result<()> {
@@ -134,7 +138,7 @@ mod tests {
     }
 
     fn revisions(state: &KeySpace) -> Vec<String> {
-        state.entries().map(|(key, entry)| format!("{} {}", key.key, entry.revision)).collect()
+        state.reader().entries().map(|(key, entry)| format!("{} {}", key.key, entry.revision)).collect()
     }
 
     #[tokio::test]
@@ -176,6 +180,6 @@ mod tests {
         group.retain(|key, _| key.key.as_str() != "0").unwrap();
 
         assert!(group.state.table.overlay_bytes() < MAX_OVERLAY_BYTES);
-        assert!(group.state.entries().count() == 79 && group.state.matches_checksum());
+        assert!(group.state.reader().entries().count() == 79 && group.state.reader().matches_checksum());
     }
 }

@@ -4,10 +4,11 @@
 //! outcome depends on a charge.
 
 use bytes::Bytes;
+use onrush_table::{ReadError, catch_read_error};
 use onrush_types::{Label, StoreName};
 
 use crate::{
-    Entry, EntryKey, Key, KeySpace,
+    Entry, EntryKey, Key, KeyReader, KeySpace,
     rows::{self, EntryRow},
 };
 
@@ -57,7 +58,7 @@ pub struct Accounting {
     /// The charge of an entry that names its namespace.
     pub direct: fn(&Key, &Bytes) -> Option<Charge>,
     /// The charge of an entry that depends on others, after all writes of its proposal. `None` for all other entries.
-    pub dependent: fn(&KeySpace, &Key) -> Option<Charge>,
+    pub dependent: fn(KeyReader<'_>, &Key) -> Option<Charge>,
 }
 
 /// The charges of one namespace, in bytes.
@@ -90,26 +91,47 @@ pub struct Evictable {
     pub frees: u64,
 }
 
-impl KeySpace {
-    /// Charges entries by these rules from now on. A state in memory stores no charges, so all its entries are charged.
-    pub fn set_accounting(&mut self, accounting: Accounting) {
-        self.accounting = Some(accounting);
-        if !self.is_on_disk() {
-            self.clone().outdated_charges().for_each(|(key, charge)| self.set_charge(&key.store, &key.key, charge));
-        }
-    }
-
+impl<'a> KeyReader<'a> {
     /// The entries whose charge is not the one that the rules give now, with that charge. Reads all entries.
-    pub fn outdated_charges(&self) -> impl Iterator<Item = (EntryKey, Option<Charge>)> {
-        self.entry_rows().filter_map(|(key, row)| {
+    pub fn outdated_charges(self) -> impl Iterator<Item = (EntryKey, Option<Charge>)> + use<'a> {
+        self.0.entry_rows().filter_map(move |(key, row)| {
             let Accounting { direct, dependent } = self.accounting?;
             let charge = direct(&key.key, &row.entry.value).or_else(|| dependent(self, &key.key));
             (charge != row.charge).then_some((key, charge))
         })
     }
 
+    /// The results of a namespace and then its dead letters, each with the oldest first.
+    pub fn evictable(self, namespace: &Label) -> impl Iterator<Item = Evictable> + use<'a> {
+        let index = self.0.table.scan(rows::evictable_of(namespace));
+        index.map(move |(key, value)| self.check_decoded(rows::read_evictable(&key, &value)))
+    }
+}
+
+impl KeySpace {
+    /// Charges entries by these rules from now on. A state in memory stores no charges, so all its entries are charged.
+    ///
+    /// # Errors
+    /// A read has failed. The state is changed in part, and must be dropped.
+    pub fn set_accounting(&mut self, accounting: Accounting) -> Result<(), ReadError> {
+        self.accounting = Some(accounting);
+        if self.is_on_disk() {
+            return Ok(());
+        }
+        self.clone().read(|before| {
+            before.outdated_charges().for_each(|(key, charge)| self.replace_charge(&key.store, &key.key, charge));
+        })
+    }
+
     /// Replaces the charge of an entry, if it exists.
-    pub fn set_charge(&mut self, store: &StoreName, key: &Key, charge: Option<Charge>) {
+    ///
+    /// # Errors
+    /// A read has failed. The state is changed in part, and must be dropped.
+    pub fn set_charge(&mut self, store: &StoreName, key: &Key, charge: Option<Charge>) -> Result<(), ReadError> {
+        catch_read_error(|| self.replace_charge(store, key, charge))
+    }
+
+    pub(crate) fn replace_charge(&mut self, store: &StoreName, key: &Key, charge: Option<Charge>) {
         if let Some(row) = self.get_row(store, key) {
             self.insert_row(store, key, &EntryRow { charge, ..row });
         }
@@ -118,12 +140,6 @@ impl KeySpace {
     /// The namespaces with charges.
     pub fn accounts(&self) -> impl Iterator<Item = (&Label, Account)> {
         self.accounts.iter().map(|(namespace, account)| (namespace, *account))
-    }
-
-    /// The results of a namespace and then its dead letters, each with the oldest first.
-    pub fn evictable(&self, namespace: &Label) -> impl Iterator<Item = Evictable> + use<'_> {
-        let index = self.table.scan(rows::evictable_of(namespace));
-        index.map(|(key, value)| self.check_decoded(rows::read_evictable(&key, &value)))
     }
 
     pub(crate) fn add_charge(&mut self, row_key: &[u8], entry: &Entry, charge: &Charge) {

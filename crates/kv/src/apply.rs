@@ -1,11 +1,12 @@
 //! The state machine: how a proposal changes the state. Pure, total and deterministic: no clock, no randomness, no
 //! panics; a violated rule is an outcome, never an error (P10).
 
+use onrush_table::{ReadError, catch_read_error};
 use onrush_types::{Code, Label, StoreName};
 
 use crate::{
-    Change, Condition, Conflict, Entry, KeySpace, Outcome, Proposal, Quota, RememberedRequest, Write, Written,
-    rows::EntryRow, totals::Totals,
+    Change, Condition, Conflict, Entry, KeyReader, KeySpace, Outcome, Proposal, Quota, RememberedRequest, Write,
+    Written, rows::EntryRow, totals::Totals,
 };
 
 /// How long outcomes are remembered, for repeated request ids: longer than a proposal is repeated.
@@ -20,7 +21,14 @@ const MAX_REMEMBERED: usize = 1 << 18;
 
 impl KeySpace {
     /// Applies a proposal and returns its outcome. A request id that was applied before returns its first outcome.
-    pub fn apply(&mut self, proposal: &Proposal) -> Outcome {
+    ///
+    /// # Errors
+    /// A read has failed. The state is changed in part, and must be dropped.
+    pub fn apply(&mut self, proposal: &Proposal) -> Result<Outcome, ReadError> {
+        catch_read_error(|| self.apply_once(proposal))
+    }
+
+    fn apply_once(&mut self, proposal: &Proposal) -> Outcome {
         if let Some(first) = self.outcomes.get(&proposal.request) {
             return first.clone();
         }
@@ -105,8 +113,8 @@ impl KeySpace {
     fn charge_dependent_entries(&mut self, proposal: &Proposal) {
         let Some(accounting) = self.accounting else { return };
         for write in proposal.writes.iter().filter(|write| write.change != Change::Delete) {
-            if let Some(charge) = (accounting.dependent)(self, &write.key) {
-                self.set_charge(&proposal.store, &write.key, Some(charge));
+            if let Some(charge) = (accounting.dependent)(KeyReader(self), &write.key) {
+                self.replace_charge(&proposal.store, &write.key, Some(charge));
             }
         }
     }
@@ -120,7 +128,8 @@ impl KeySpace {
     ) -> Result<Option<EntryRow>, Outcome> {
         // Most writes replace or delete whatever is there.
         let needs_current = write.condition != Condition::None || matches!(write.change, Change::Add { .. });
-        let current = if needs_current { self.get_reading_ahead(store, &write.key, self.time_ms) } else { None };
+        let current =
+            if needs_current { KeyReader(self).get_reading_ahead(store, &write.key, self.time_ms) } else { None };
         let current = current.as_ref();
         let revision = current.map(|entry| entry.revision);
         let holds = match write.condition {

@@ -1,5 +1,6 @@
 //! Why an operation on a store failed.
 
+use onrush_table::ReadError;
 use onrush_types::Code;
 
 use crate::Key;
@@ -32,6 +33,13 @@ pub enum StoreError {
         /// What is wrong and what to do.
         message: String,
     },
+}
+
+impl From<ReadError> for StoreError {
+    /// Another replica may be able to answer.
+    fn from(error: ReadError) -> Self {
+        Self::new(Code::Unavailable, format!("a replica of the store has failed: {error}"))
+    }
 }
 
 impl StoreError {

@@ -1,17 +1,19 @@
 //! The index of entries by their expiry, and the group's own clock on which it is kept.
 
-use crate::{Entry, EntryKey, KeySpace, rows};
+use crate::{Entry, EntryKey, KeyReader, KeySpace, rows};
 
 /// Each proposal deletes up to this many expired entries, so that expiry never takes long.
 const EXPIRED_PER_PROPOSAL: usize = 64;
 
-impl KeySpace {
+impl KeyReader<'_> {
     /// Whether entries have expired that no proposal has deleted yet.
-    pub fn has_expired_entries(&self, now_ms: u64) -> bool {
+    pub fn has_expired_entries(self, now_ms: u64) -> bool {
         self.to_cluster_time(self.no_expiry_before_ms) <= now_ms
             && self.expiries().next().is_some_and(|(expires_ms, _)| self.to_cluster_time(expires_ms) <= now_ms)
     }
+}
 
+impl KeySpace {
     /// The entries that expire, the earliest first, with the time on the group's own clock.
     pub(crate) fn expiries(&self) -> impl Iterator<Item = (u64, EntryKey)> {
         self.table.scan(rows::all_expiries()).map(|(index_key, _)| {
@@ -35,7 +37,9 @@ impl KeySpace {
             expired.push(key);
         }
         self.no_expiry_before_ms = next_ms;
-        expired.iter().for_each(|EntryKey { store, key }| self.remove(store, key));
+        for EntryKey { store, key } in &expired {
+            self.remove_row(store, key);
+        }
     }
 
     /// Sets the time from `from_ms` to `to_ms`. Entries that have expired by `from_ms` stay expired; the others keep
@@ -50,7 +54,7 @@ impl KeySpace {
         // The rule of cluster version 8, under which older builds must reach the same totals.
         for (expires_ms, EntryKey { store, key }) in self.clone().expiries() {
             if expires_ms <= from_ms {
-                self.remove(&store, &key);
+                self.remove_row(&store, &key);
             } else if let Some(mut row) = self.get_row(&store, &key) {
                 row.entry.expires_ms = Some(to_ms.saturating_add(expires_ms - from_ms));
                 self.insert_row(&store, &key, &row);

@@ -34,12 +34,12 @@ impl FakeKeyValueStore {
 
     /// See [`KeySpace::set_accounting`].
     pub fn set_accounting(&self, accounting: Accounting) {
-        self.state.lock().set_accounting(accounting);
+        self.state.lock().set_accounting(accounting).expect("the state is in memory");
     }
 
     /// The keys of all stores, in order.
     pub fn keys(&self) -> Vec<String> {
-        self.state.lock().entries().map(|(key, _)| key.key.to_string()).collect()
+        self.state.lock().reader().entries().map(|(key, _)| key.key.to_string()).collect()
     }
 
     /// Simulates the loss of the majority, or its return.
@@ -91,7 +91,7 @@ impl KeyValueStore for FakeKeyValueStore {
             self.check_quorum()?;
         }
         let state = self.state.lock();
-        let read = |key| state.get(store, key, state.time_ms);
+        let read = |key| state.reader().get(store, key, state.time_ms);
         Ok(keys.iter().map(read).collect())
     }
 
@@ -100,14 +100,14 @@ impl KeyValueStore for FakeKeyValueStore {
             self.check_quorum()?;
         }
         let state = self.state.lock();
-        Ok(state.list(store, range, state.time_ms))
+        Ok(state.reader().list(store, range, state.time_ms))
     }
 
     async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {
         self.check_quorum()?;
         let mut state = self.state.lock();
         let at_ms = state.time_ms;
-        match state.apply(&Proposal { store: store.clone(), ..proposal(at_ms, writes) }) {
+        match state.apply(&Proposal { store: store.clone(), ..proposal(at_ms, writes) })? {
             _ if self.loses_answers.load(SeqCst) => Err(StoreError::new(Code::OutcomeUnknown, "no answer")),
             Outcome::Written(written) => Ok(written),
             Outcome::Conflict(conflict) => Err(conflict.into()),

@@ -1,11 +1,11 @@
 //! The state of one group of stores: its entries in a [`Table`], and their totals. A copy costs a few pointers.
 
 use imbl::{OrdMap, Vector};
-use onrush_table::{RowBytes, Table};
+use onrush_table::{ReadError, RowBytes, Table, catch_read_error};
 use onrush_types::{Label, RequestId, StoreName};
 
 use crate::{
-    Account, Accounting, Entry, Key, Outcome, StoreUsage, Timeline,
+    Account, Accounting, Entry, Key, KeyReader, Outcome, StoreUsage, Timeline,
     rows::{self, EntryRow},
     totals::{Sizes, Totals},
 };
@@ -35,7 +35,7 @@ pub struct RememberedRequest {
     pub at_ms: u64,
 }
 
-/// All stores of a group. A failed read of its disk unwinds: see [`catch_read_error`](crate::catch_read_error).
+/// All stores of a group. [`read`](Self::read) gives access to the entries.
 #[derive(Debug, Clone, Default)]
 pub struct KeySpace {
     /// Incremented by each accepted proposal.
@@ -62,13 +62,13 @@ pub struct KeySpace {
     pub(crate) accounts: OrdMap<Label, Account>,
 }
 
-/// Reads all entries.
+/// Reads all entries. A state that cannot be read equals none.
 impl PartialEq for KeySpace {
     fn eq(&self, other: &Self) -> bool {
         (self.revision, self.time_ms, self.timeline) == (other.revision, other.time_ms, other.timeline)
             && (&self.outcomes, &self.request_order) == (&other.outcomes, &other.request_order)
             && (self.disk_bytes, self.checksum, &self.totals) == (other.disk_bytes, other.checksum, &other.totals)
-            && self.entries().eq(other.entries())
+            && self.read(|own| own.entries().eq(KeyReader(other).entries())) == Ok(true)
     }
 }
 
@@ -82,7 +82,7 @@ impl KeySpace {
     ) -> Self {
         let mut state = Self { revision, time_ms, ..Self::default() };
         for (EntryKey { store, key }, entry) in entries {
-            state.insert(&store, &key, entry);
+            state.insert_row(&store, &key, &state.to_row(&key, entry));
         }
         for (request, outcome) in requests {
             state.outcomes.insert(request.request, outcome);
@@ -134,13 +134,19 @@ impl KeySpace {
     }
 
     /// Inserts or replaces an entry, without a condition or a quota.
-    pub fn insert(&mut self, store: &StoreName, key: &Key, entry: Entry) {
-        self.insert_row(store, key, &self.to_row(key, entry));
+    ///
+    /// # Errors
+    /// A read has failed. The state is changed in part, and must be dropped.
+    pub fn insert(&mut self, store: &StoreName, key: &Key, entry: Entry) -> Result<(), ReadError> {
+        catch_read_error(|| self.insert_row(store, key, &self.to_row(key, entry))).map(drop)
     }
 
     /// Removes an entry, if it exists.
-    pub fn remove(&mut self, store: &StoreName, key: &Key) {
-        self.remove_row(store, key);
+    ///
+    /// # Errors
+    /// A read has failed. The state is changed in part, and must be dropped.
+    pub fn remove(&mut self, store: &StoreName, key: &Key) -> Result<(), ReadError> {
+        catch_read_error(|| self.remove_row(store, key)).map(drop)
     }
 
     pub(crate) fn to_row(&self, key: &Key, mut entry: Entry) -> EntryRow {

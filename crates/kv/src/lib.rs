@@ -16,6 +16,7 @@ mod key_space; // the state
 mod memory_store; // stores of a single process
 mod quota;
 mod read; // by key, by prefix, in pages
+mod reader; // makes a failed read an error
 mod replica; // the state as the leader of a group sees it
 mod rows; // entries and indexes as rows of a table
 mod summary; // what is stored beside the rows
@@ -23,7 +24,7 @@ mod timeline; // how the time of a group advances, and what a step of it does
 mod totals; // sizes by store and namespace
 mod write; // proposals and their outcomes
 
-pub use onrush_table::{ReadError, catch_read_error};
+pub use onrush_table::ReadError;
 
 pub use self::{
     accounting::{Account, Accounting, Charge, ChargeKind, Evictable},
@@ -36,6 +37,7 @@ pub use self::{
     memory_store::MemoryStore,
     quota::Quota,
     read::{KeyPage, KeyRange, MAX_PAGE_KEYS},
+    reader::KeyReader,
     replica::StoreReplica,
     summary::TableSummary,
     timeline::{LeaderStamp, StampClock, Timeline},

@@ -37,13 +37,12 @@ impl MemoryStore {
 impl KeyValueStore for MemoryStore {
     async fn get(&self, store: &StoreName, keys: &[Key], _: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
         let state = self.current_state();
-        let read = |key| state.get(store, key, state.time_ms);
-        Ok(keys.iter().map(read).collect())
+        Ok(state.read(|reader| keys.iter().map(|key| reader.get(store, key, reader.time_ms)).collect())?)
     }
 
     async fn list(&self, store: &StoreName, range: &KeyRange, _: Consistency) -> Result<KeyPage, StoreError> {
         let state = self.current_state();
-        Ok(state.list(store, range, state.time_ms))
+        Ok(state.read(|reader| reader.list(store, range, reader.time_ms))?)
     }
 
     async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {
@@ -57,7 +56,7 @@ impl KeyValueStore for MemoryStore {
             quota: self.quota,
             disk_bytes: 0,
         };
-        self.state.lock().apply(&proposal).into_result()
+        self.state.lock().apply(&proposal)?.into_result()
     }
 
     async fn stores(&self, namespace: Option<&Label>) -> Result<Vec<StoreUsage>, StoreError> {

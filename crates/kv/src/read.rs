@@ -6,7 +6,7 @@ use onrush_table::{Row, RowBytes, successor};
 use onrush_types::StoreName;
 
 use crate::{
-    Entry, EntryKey, Key, KeySpace,
+    Entry, EntryKey, Key, KeyReader, KeySpace,
     rows::{self, EntryRow},
 };
 
@@ -36,37 +36,37 @@ pub struct KeyPage {
     pub has_more: bool,
 }
 
-impl KeySpace {
+impl<'a> KeyReader<'a> {
     /// An entry that exists at this time.
-    pub fn get(&self, store: &StoreName, key: &Key, now_ms: u64) -> Option<Entry> {
+    pub fn get(self, store: &StoreName, key: &Key, now_ms: u64) -> Option<Entry> {
         self.read_entry(self.table.get(&rows::entry_key(store, key))?, now_ms)
     }
 
     /// The same for callers that tend to use keys in order, and may wait for the disk.
-    pub fn get_reading_ahead(&self, store: &StoreName, key: &Key, now_ms: u64) -> Option<Entry> {
+    pub fn get_reading_ahead(self, store: &StoreName, key: &Key, now_ms: u64) -> Option<Entry> {
         self.read_entry(self.table.get_reading_ahead(&rows::entry_key(store, key))?, now_ms)
     }
 
-    fn read_entry(&self, row: RowBytes, now_ms: u64) -> Option<Entry> {
+    fn read_entry(self, row: RowBytes, now_ms: u64) -> Option<Entry> {
         Some(self.with_cluster_time(self.decode_row(row).entry)).filter(|entry| !entry.is_expired(now_ms))
     }
 
     /// The entries with a prefix that exist at this time, from the key `first` on. They are read as they are needed.
-    pub fn scan<'a>(
-        &'a self,
+    pub fn scan(
+        self,
         store: &'a StoreName,
         prefix: &str,
         first: &str,
         now_ms: u64,
     ) -> impl Iterator<Item = (Key, Entry)> + use<'a> {
-        self.table.scan(rows::entries_of_store(store, prefix, first)).filter_map(move |(row_key, row)| {
+        self.0.table.scan(rows::entries_of_store(store, prefix, first)).filter_map(move |(row_key, row)| {
             let entry = self.read_entry(row, now_ms)?;
             Some((self.check_decoded(rows::read_key(store, &row_key)), entry))
         })
     }
 
     /// A page of a store's keys at this time.
-    pub fn list(&self, store: &StoreName, range: &KeyRange, now_ms: u64) -> KeyPage {
+    pub fn list(self, store: &StoreName, range: &KeyRange, now_ms: u64) -> KeyPage {
         let limit = if range.limit == 0 { MAX_PAGE_KEYS } else { range.limit.min(MAX_PAGE_KEYS) };
         let mut page = KeyPage::default();
         let mut bytes = 0;
@@ -85,24 +85,21 @@ impl KeySpace {
     }
 
     /// All entries in order, including expired ones that are not deleted yet.
-    pub fn entries(&self) -> impl Iterator<Item = (EntryKey, Entry)> {
+    pub fn entries(self) -> impl Iterator<Item = (EntryKey, Entry)> + use<'a> {
         self.entries_after(None)
     }
 
     /// The same, after this key.
-    pub fn entries_after(&self, after: Option<&EntryKey>) -> impl Iterator<Item = (EntryKey, Entry)> + use<'_> {
+    pub fn entries_after(self, after: Option<&EntryKey>) -> impl Iterator<Item = (EntryKey, Entry)> + use<'a> {
         let mut range = rows::all_entries();
         if let Some(EntryKey { store, key }) = after {
             range.start = successor(&rows::entry_key(store, key));
         }
-        self.read_rows(range).map(|(key, row)| (key, self.with_cluster_time(row.entry)))
+        self.0.read_rows(range).map(move |(key, row)| (key, self.with_cluster_time(row.entry)))
     }
+}
 
-    /// Whether [`get`](Self::get) may wait for the disk.
-    pub fn may_block_on(&self, store: &StoreName, key: &Key) -> bool {
-        self.table.may_block() && self.table.may_block_on(&rows::entry_key(store, key))
-    }
-
+impl KeySpace {
     pub(crate) fn get_row(&self, store: &StoreName, key: &Key) -> Option<EntryRow> {
         self.table.get(&rows::entry_key(store, key)).map(|row| self.decode_row(row))
     }

@@ -3,17 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::KeySpace;
-
-impl KeySpace {
-    /// Runs many reads of this state from a task. If they may wait for the disk, other tasks leave its thread first.
-    pub fn read_in_place<T>(&self, read: impl FnOnce() -> T) -> T {
-        let has_other_threads = || Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-        if self.table.may_block() && has_other_threads() { tokio::task::block_in_place(read) } else { read() }
-    }
-}
 
 /// This node's replica of a group of stores.
 #[async_trait]

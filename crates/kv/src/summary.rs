@@ -2,7 +2,7 @@
 
 use onrush_types::Label;
 
-use crate::{Account, KeySpace, StoreUsage, rows, totals::Sizes};
+use crate::{Account, KeyReader, KeySpace, StoreUsage, rows, totals::Sizes};
 
 /// All that a state knows about the rows of its table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,9 +42,11 @@ impl KeySpace {
             self.totals.add(&name, Sizes { keys, bytes, content_bytes });
         }
     }
+}
 
+impl KeyReader<'_> {
     /// Whether the rows of the table are the entries that the checksum stands for. Reads them all.
-    pub fn matches_checksum(&self) -> bool {
+    pub fn matches_checksum(self) -> bool {
         let checksums = self.table.scan(rows::all_entries());
         let checksums = checksums.map(|(key, row)| rows::checksum(&key, &self.decode_row(row).entry));
         checksums.fold(0, u64::wrapping_add) == self.checksum

@@ -10,7 +10,7 @@ use onrush_seams::WallClock;
 use onrush_types::RequestId;
 use tokio::time::Instant;
 
-use crate::KeySpace;
+use crate::{KeyReader, KeySpace};
 
 /// Smaller differences between two clocks are measurement errors, not steps.
 const TOLERANCE_MS: u64 = 1_000;
@@ -67,9 +67,9 @@ pub struct Timeline {
     pub rewound_ms: u64,
 }
 
-impl KeySpace {
+impl KeyReader<'_> {
     /// Whether a leader without writes should propose an empty one: to delete entries, or to record the time.
-    pub fn needs_stamp(&self, stamp: &LeaderStamp) -> bool {
+    pub fn needs_stamp(self, stamp: &LeaderStamp) -> bool {
         if self.expiries().next().is_none() {
             return false;
         }
@@ -81,7 +81,9 @@ impl KeySpace {
         let has_stepped = self.time_ms.saturating_add(elapsed_ms).abs_diff(stamp.now_ms) > TOLERANCE_MS;
         has_stepped || elapsed_ms >= MAX_IDLE_MS || self.has_expired_entries(stamp.now_ms.max(self.time_ms))
     }
+}
 
+impl KeySpace {
     /// Moves the time to that of a stamp. Returns the milliseconds that have elapsed.
     pub(crate) fn advance(&mut self, stamp: &LeaderStamp) -> u64 {
         let Some(elapsed_ms) = self.elapsed_until(stamp) else { return 0 };

@@ -89,7 +89,7 @@ impl QuotaMonitor {
     fn used_quotas(&self) -> UsedParts {
         let groups = [StoreGroup::Keys, StoreGroup::Objects];
         let states: Vec<_> = groups.into_iter().filter_map(|group| self.host.local_state(group)).collect();
-        let calls = self.host.local_state(StoreGroup::Calls).map(|state| self.calls.used_shares(&state));
+        let calls = self.host.local_state(StoreGroup::Calls).and_then(|state| self.calls.used_shares(&state).ok());
         UsedParts { calls: calls.unwrap_or_default(), ..used_parts(&states, self.quota) }
     }
 

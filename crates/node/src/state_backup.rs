@@ -205,7 +205,7 @@ impl RunningBackup {
         let mut number = 0;
         while let Some(part) = parts.try_next().await? {
             let names = decode_key_space(&part).map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
-            let included = self.write_objects(names.entries().collect()).await?;
+            let included = self.write_objects(names.read(|reader| reader.entries().collect())?).await?;
             if !included.is_empty() {
                 number += 1;
                 self.writer.write(&format!("{OBJECT_NAMES}{number:08}"), encode_backup_part(&names, included)).await?;

@@ -77,7 +77,7 @@ fn proposals_8() -> Vec<Proposal> {
 fn apply(proposals: &[Proposal]) -> KeySpace {
     let mut state = KeySpace::default();
     for proposal in proposals {
-        state.apply(proposal);
+        state.apply(proposal).unwrap();
     }
     state
 }

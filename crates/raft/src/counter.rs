@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use onrush_types::ClusterVersion;
 
-use crate::{FormatError, RowBatch, RowFormat, StateMachine, StateRows, storage::StorageFault};
+use crate::{FormatError, ReadError, RowBatch, RowFormat, StateMachine, StateRows, storage::StorageFault};
 
 /// Adds to the counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,14 +66,14 @@ impl StateMachine for Counter {
     const NEWEST_VERSION: ClusterVersion = ClusterVersion::NEWEST;
     const ROWS: Option<RowFormat<Self>> = Some(RowFormat { load: Self::load, write_changes: Self::write_changes });
 
-    fn apply(&mut self, addition: &Addition) -> u64 {
+    fn apply(&mut self, addition: &Addition) -> Result<u64, ReadError> {
         if let Some(first) = self.0.outcomes.get(&addition.request) {
-            return *first;
+            return Ok(*first);
         }
         let state = Arc::make_mut(&mut self.0);
         state.total = state.total.saturating_add(addition.amount);
         state.outcomes.insert(addition.request, state.total);
-        state.total
+        Ok(state.total)
     }
 
     fn view(&self) -> &Arc<CounterView> {

@@ -49,6 +49,7 @@ mod status; // gRPC statuses with error codes, and what a failed call proves
 pub mod storage; // log, vote, state and snapshot on disk
 mod stored_format; // the version byte in front of each stored message
 
+pub use onrush_table::ReadError;
 pub use onrush_types::MembershipTarget;
 
 pub use onrush_wire_error::FormatError;

@@ -11,7 +11,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use onrush_table::catch_read_error;
 use onrush_types::{ClusterVersion, Code, NodeId};
 use onrush_wire_error::code_status;
 use openraft::raft::AppendEntriesResponse;
@@ -241,7 +240,7 @@ impl<S: StateMachine> RaftGroup<S> {
                 Err(error) => return Ok(Err(error)),
             };
             let why = "its rows do not have the checksum of its state; check the leader's disk".to_owned();
-            let matches = file.table().is_none() || catch_read_error(|| state.machine.matches_table())?;
+            let matches = file.table().is_none() || state.machine.matches_table()?;
             Ok(if matches { Ok(()) } else { Err(FormatError::Malformed { what: "snapshot", why }) })
         };
         let checked = self.bulk_worker.run(check).await;

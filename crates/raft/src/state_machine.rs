@@ -6,7 +6,7 @@ use bytes::Bytes;
 use onrush_types::ClusterVersion;
 
 use crate::{
-    FormatError,
+    FormatError, ReadError,
     storage::{Disk, RowChange, StorageFault, Table},
 };
 
@@ -37,7 +37,10 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
     ///
     /// A command whose fate is unknown is proposed again, so a repeated command must return its first outcome and have
     /// no further effect.
-    fn apply(&mut self, command: &Self::Command) -> Self::Outcome;
+    ///
+    /// # Errors
+    /// A read of its [`table`](Self::table) has failed. The group drops this state, and stops.
+    fn apply(&mut self, command: &Self::Command) -> Result<Self::Outcome, ReadError>;
 
     /// The current view. A new one is published when it is another allocation than the previous one.
     fn view(&self) -> &Arc<Self::View>;
@@ -60,8 +63,11 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
     fn set_table(&mut self, _table: onrush_table::Table) {}
 
     /// Whether a table from another member has the rows that the rest of the state describes. May read them all.
-    fn matches_table(&self) -> bool {
-        true
+    ///
+    /// # Errors
+    /// A read has failed.
+    fn matches_table(&self) -> Result<bool, ReadError> {
+        Ok(true)
     }
 
     /// The state without its table, in bytes that name their version. Equal states must have equal bytes.
@@ -80,7 +86,7 @@ pub trait StateMachine: Clone + Default + fmt::Debug + Send + Sync + 'static {
     fn encode_command(command: &Self::Command) -> Vec<u8>;
 
     /// Reads what [`encode_command`](Self::encode_command) has written. Commands are decoded before they are appended,
-    /// so that [`apply`](Self::apply) cannot fail.
+    /// so that no command makes [`apply`](Self::apply) fail.
     ///
     /// # Errors
     /// Bytes that it never writes.

@@ -89,8 +89,11 @@ impl<S: StateMachine> Storage<S> {
     /// Lets `prepare` add what is not stored to the state: now, and to each snapshot from the leader.
     ///
     /// # Errors
-    /// The storage's thread has ended.
-    pub async fn prepare_states(&mut self, prepare: impl Fn(&mut S) + Send + Sync + 'static) -> Result<(), String> {
+    /// `prepare` has failed, or the storage's thread has ended.
+    pub async fn prepare_states(
+        &mut self,
+        prepare: impl Fn(&mut S) -> Result<(), crate::ReadError> + Send + Sync + 'static,
+    ) -> Result<(), String> {
         self.state.prepare_states(Arc::new(prepare)).await.map_err(|fault| fault.to_string())
     }
 

@@ -1,7 +1,12 @@
 //! A failed read must never be taken for a missing row: a dispatcher would drop the call. So it unwinds, like a panic
 //! without a message, and no decision is made on it. The base has been told before, and its replica stops.
+//!
+//! Only `kv` and `raft` read tables. They catch the unwinding, and give their callers a `Result`.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::{
+    io,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+};
 
 /// Rows on disk cannot be read, or are not what was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -14,7 +19,13 @@ impl ReadError {
     }
 }
 
-/// Runs code that reads tables, for callers that can report an error. Elsewhere a failed read ends its task.
+impl From<ReadError> for io::Error {
+    fn from(error: ReadError) -> Self {
+        Self::other(error)
+    }
+}
+
+/// Runs code that reads tables. Every read must be inside of it.
 ///
 /// # Errors
 /// A read has failed. Whatever `read` was changing must be dropped.

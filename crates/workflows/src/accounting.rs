@@ -2,7 +2,7 @@
 //! a result, unless it has failed and can be resumed.
 
 use onrush_async_calls::{CALL_ACCOUNTING, RowEviction};
-use onrush_kv::{Accounting, Charge, ChargeKind, Condition, Key, KeySpace, Write, stored_bytes};
+use onrush_kv::{Accounting, Charge, ChargeKind, Condition, Key, KeyReader, Write, stored_bytes};
 use onrush_types::{InvocationId, WorkflowName};
 use serde::Deserialize;
 
@@ -34,7 +34,7 @@ struct RunOwner {
     state: RunState,
 }
 
-fn charge_row(state: &KeySpace, key: &Key) -> Option<Charge> {
+fn charge_row(state: KeyReader<'_>, key: &Key) -> Option<Charge> {
     if let Some(name) = key.as_str().strip_prefix(DEFINITIONS) {
         let bytes = stored_bytes(key, &RunsView::new(state, 0).get(key)?.value);
         return Some(Charge { namespace: name.split('/').next()?.parse().ok()?, bytes, kind: ChargeKind::Pinned });
@@ -58,7 +58,7 @@ fn charge_row(state: &KeySpace, key: &Key) -> Option<Charge> {
 }
 
 impl RowEviction for RunEviction {
-    fn eviction_writes(&self, state: &KeySpace, key: &Key) -> Vec<Write> {
+    fn eviction_writes(&self, state: KeyReader<'_>, key: &Key) -> Vec<Write> {
         let view = RunsView::new(state, 0);
         let Some(stored) = run_in(key).and_then(|id| view.run(id).ok()?) else { return Vec::new() };
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use onrush_async_calls::HeldWork;
-use onrush_kv::{Consistency, Entry, Key, KeyRange, KeySpace, StoreError, Write};
+use onrush_kv::{Consistency, Entry, Key, KeyRange, KeyReader, StoreError, Write};
 use onrush_types::InvocationId;
 
 use crate::{
@@ -43,7 +43,7 @@ impl RunsView<'_> {
 }
 
 /// Returns the writes that hold all unfinished runs of a restored state, and the number of those runs. Pure.
-pub fn hold_runs(state: &KeySpace) -> (Vec<Write>, u64) {
+pub fn hold_runs(state: KeyReader<'_>) -> (Vec<Write>, u64) {
     let view = RunsView::new(state, 0);
     // Each run that has not ended has a due row for its time limit, or was held already at the time of the backup.
     let due = view.rows(DUE).into_iter().map(|(key, _)| key);

@@ -38,7 +38,7 @@ async fn the_released_rows_keep_their_meaning() {
     assert_eq!(result.unwrap().body, StoredBody::Inline("[4]".into()));
 
     let state = keys.state();
-    let view = RunsView::new(&state, 2_000);
+    let view = RunsView::new(state.reader(), 2_000);
     assert_eq!(view.signal(id(2), &"paid".parse().unwrap()), Ok(Some(StepData::json("8"))));
     assert_eq!((view.outputs(id(4), 2).len(), view.failures(id(4), 3).len()), (1, 1));
 }

@@ -7,7 +7,7 @@ use onrush_async_calls::{
     EndObserver, RowEviction,
     record::{CallEnd, EndedCall, StoredBody},
 };
-use onrush_kv::{KeySpace, StoreReplica, Write};
+use onrush_kv::{KeyReader, StoreReplica, Write};
 use onrush_types::{InvocationId, WorkflowStep};
 
 use crate::{
@@ -40,7 +40,7 @@ impl StepObserver {
     /// The writes that advance the run; `None` if the result must be left to the leader.
     fn advance_run(
         &self,
-        state: &KeySpace,
+        state: KeyReader<'_>,
         part: &StepPart,
         result: &Result<StepData, StepFailure>,
         now_ms: u64,
@@ -88,7 +88,9 @@ impl EndObserver for StepObserver {
         let Some(part) = ended.call.policy.owner.as_deref().and_then(StepPart::parse) else { return Vec::new() };
         let result = result_of(ended);
         let state = self.replica.leading_state();
-        let writes = state.and_then(|state| self.advance_run(&state, &part, &result, ended.ended_ms));
+        // A failed read stops the replica, and leaves the run to the next leader.
+        let advance = |reader: KeyReader<'_>| self.advance_run(reader, &part, &result, ended.ended_ms);
+        let writes = state.and_then(|state| state.read(advance).ok()?);
         writes.unwrap_or_else(|| self.store_result_for_leader(&part, &result, ended.ended_ms))
     }
 

@@ -16,7 +16,7 @@
 
 use bytes::Bytes;
 use onrush_async_calls::calls_store;
-use onrush_kv::{Change, Condition, Entry, Key, KeyPage, KeyRange, KeySpace, StoreError, Write};
+use onrush_kv::{Change, Condition, Entry, Key, KeyPage, KeyRange, KeyReader, KeySpace, ReadError, StoreError, Write};
 use onrush_types::{Code, InvocationId, Label, StoreName, WorkflowName};
 
 use crate::{
@@ -175,15 +175,28 @@ impl DueRow {
     }
 }
 
+/// A copy of the state with its time, for a task that waits between its reads.
+#[derive(Clone, Copy)]
+pub(crate) struct RunsState<'a> {
+    pub(crate) state: &'a KeySpace,
+    pub(crate) now_ms: u64,
+}
+
+impl RunsState<'_> {
+    pub(crate) fn read<T>(self, read: impl FnOnce(&RunsView<'_>) -> T) -> Result<T, ReadError> {
+        self.state.read(|reader| read(&RunsView::new(reader, self.now_ms)))
+    }
+}
+
 /// Reads runs from a copy of the state.
 pub(crate) struct RunsView<'a> {
-    state: &'a KeySpace,
+    state: KeyReader<'a>,
     store: StoreName,
     pub(crate) now_ms: u64,
 }
 
 impl<'a> RunsView<'a> {
-    pub(crate) fn new(state: &'a KeySpace, now_ms: u64) -> Self {
+    pub(crate) fn new(state: KeyReader<'a>, now_ms: u64) -> Self {
         Self { state, store: calls_store(), now_ms }
     }
 
@@ -260,7 +273,7 @@ mod tests {
 
     fn state(writes: Vec<Write>) -> KeySpace {
         let mut state = KeySpace::default();
-        state.apply(&onrush_kv::Proposal { store: calls_store(), ..proposal(1, writes) });
+        state.apply(&onrush_kv::Proposal { store: calls_store(), ..proposal(1, writes) }).unwrap();
         state
     }
 
@@ -269,12 +282,13 @@ mod tests {
         let ids = [(); 4].map(|()| InvocationId::new());
         let keys = [due_immediately(ids[0]), due_after_end(ids[1]), due_key(7, ids[2]), due_key(8, ids[3])];
         let mut state = state(keys.map(|key| set(key, Bytes::new(), None)).into());
-        let due = RunsView::new(&state, 7).due_rows(9);
+        let due = RunsView::new(state.reader(), 7).due_rows(9);
         assert_eq!(due.iter().map(|row| row.run).collect::<Vec<_>>(), [ids[0], ids[1], ids[2]]);
         assert_eq!(due.iter().map(DueRow::is_end).collect::<Vec<_>>(), [false, true, false]);
         let again = proposal(1, vec![set(due_immediately(ids[0]), Bytes::new(), None)]);
-        state.apply(&onrush_kv::Proposal { store: calls_store(), ..again });
-        let outcome = state.apply(&onrush_kv::Proposal { store: calls_store(), ..proposal(1, vec![due[0].delete()]) });
+        state.apply(&onrush_kv::Proposal { store: calls_store(), ..again }).unwrap();
+        let outcome =
+            state.apply(&onrush_kv::Proposal { store: calls_store(), ..proposal(1, vec![due[0].delete()]) }).unwrap();
         assert!(matches!(outcome, onrush_kv::Outcome::Conflict(_)), "{outcome:?}");
     }
 
@@ -286,7 +300,7 @@ mod tests {
             set(index_key(&name, 1, ids[0]), Bytes::new(), None),
             set(index_key(&name, 2, ids[1]), Bytes::new(), None),
         ]);
-        let rows = RunsView::new(&state, 1).rows(&index_prefix(&name));
+        let rows = RunsView::new(state.reader(), 1).rows(&index_prefix(&name));
         assert_eq!(rows.iter().filter_map(|(key, _)| last_id(key)).collect::<Vec<_>>(), [ids[1], ids[0]]);
     }
 }

@@ -6,7 +6,7 @@ mod steps; // carries out a run's next action
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use onrush_async_calls::{ClockStep, ClockStepDetector};
-use onrush_kv::{KeySpace, StoreError, StoreReplica};
+use onrush_kv::{KeySpace, ReadError, StoreError, StoreReplica};
 use onrush_progress::Progress;
 use onrush_types::{Code, InvocationId};
 use tokio::{
@@ -19,7 +19,7 @@ use tracing::{Instrument as _, debug, error, info_span, warn};
 use self::reminders::Reminders;
 use crate::{
     Workflows, metrics,
-    rows::{DueRow, LIVE, RunsView},
+    rows::{DueRow, LIVE, RunsState},
 };
 
 /// Polling interval for due runs while the store does not change.
@@ -99,9 +99,10 @@ impl Runner {
             leading_at = store_state.as_ref().map(|leading| leading.revision);
 
             self.progress.start();
-            if let Some(store_state) = store_state {
-                self.spawn_reconciles(&store_state, now_ms, &mut state);
-                self.run_upkeep(&store_state, now_ms, &mut state).await;
+            if let Some(store_state) = store_state
+                && let Err(error) = self.run_round(&store_state, now_ms, &mut state).await
+            {
+                self.progress.fail(error);
             }
             if state.reconciles.is_empty() {
                 self.progress.finish();
@@ -109,10 +110,21 @@ impl Runner {
         }
     }
 
+    async fn run_round(
+        &self,
+        store_state: &Arc<KeySpace>,
+        now_ms: u64,
+        state: &mut RunnerState,
+    ) -> Result<(), ReadError> {
+        let runs = RunsState { state: store_state, now_ms };
+        self.spawn_reconciles(runs.read(|view| view.due_rows(MAX_DUE))?, store_state, now_ms, state);
+        self.run_upkeep(runs, state).await
+    }
+
     /// Reconciles each due run in its own task, because a reconcile may have to read bodies.
-    fn spawn_reconciles(&self, store_state: &Arc<KeySpace>, now_ms: u64, state: &mut RunnerState) {
+    fn spawn_reconciles(&self, rows: Vec<DueRow>, store_state: &Arc<KeySpace>, now_ms: u64, state: &mut RunnerState) {
         let mut due: BTreeMap<InvocationId, Vec<DueRow>> = BTreeMap::new();
-        for row in RunsView::new(store_state, now_ms).due_rows(MAX_DUE) {
+        for row in rows {
             due.entry(row.run).or_default().push(row);
         }
 
@@ -136,22 +148,22 @@ impl Runner {
         }
     }
 
-    async fn run_upkeep(&self, store_state: &KeySpace, now_ms: u64, state: &mut RunnerState) {
+    async fn run_upkeep(&self, runs: RunsState<'_>, state: &mut RunnerState) -> Result<(), ReadError> {
         if state.last_upkeep.is_some_and(|last| last.elapsed() < UPKEEP_INTERVAL) {
-            return;
+            return Ok(());
         }
         state.last_upkeep = Some(Instant::now());
 
         self.workflows.failed_runs.flush();
-        let view = RunsView::new(store_state, now_ms);
-        metrics::set_live(view.rows(LIVE).iter().filter_map(|(_, entry)| entry.as_counter()).sum());
+        metrics::set_live(runs.read(|view| view.rows(LIVE))?.iter().filter_map(|(_, entry)| entry.as_counter()).sum());
 
-        let reminders = state.reminders.next_page(&view, state.clock_step);
+        let reminders = runs.read(|view| state.reminders.next_page(view, state.clock_step))?;
         if !reminders.is_empty()
             && let Err(error) = self.workflows.write(reminders).await
         {
             warn!(%error, "waits of runs cannot be corrected for a jump of the clock, trying again");
         }
+        Ok(())
     }
 }
 
@@ -178,9 +190,9 @@ async fn reconcile_run(
     run: InvocationId,
     due: Vec<DueRow>,
 ) {
-    let view = RunsView::new(&store_state, now_ms);
+    let runs = RunsState { state: &store_state, now_ms };
     // After a failure, the run's due rows remain, so it is reconciled again.
-    match timeout(RECONCILE_TIMEOUT, workflows.reconcile(&view, run, &due, clock_step)).await {
+    match timeout(RECONCILE_TIMEOUT, workflows.reconcile(runs, run, &due, clock_step)).await {
         Ok(Ok(())) => progress.advance(),
         Ok(Err(StoreError::Conflict(conflict))) => {
             debug!(%run, %conflict, "run has changed meanwhile");

@@ -98,7 +98,7 @@ impl InvariantChecker {
         if let Some(expected) = observations.keys.get(&log_index) {
             ensure!(
                 (expected.revision, expected.checksum()) == (replica.keys.revision, replica.keys.checksum())
-                    && expected.entries().eq(replica.keys.entries())
+                    && expected.reader().entries().eq(replica.keys.reader().entries())
                     && expected.accounts().eq(replica.keys.accounts()),
                 "after entry {log_index}, the {group:?} of node {id} differ from another node's"
             );

@@ -87,7 +87,7 @@ impl Bench {
     /// Starts an attempt on a node that the restored cluster does not have.
     async fn start_elsewhere(&self, id: InvocationId) {
         let state = self.keys.state();
-        let view = CallsView { state: &state, store: &self.queue.store, now_ms: 0 };
+        let view = CallsView { state: state.reader(), store: &self.queue.store, now_ms: 0 };
         let (mut call, revision) = view.read::<CallRecord>(&call_key(id)).unwrap().unwrap();
         call.attempts = 1;
         call.lease = Some(Lease { node: NodeId(9), generation: 1 });
@@ -100,9 +100,9 @@ impl Bench {
         let catalog = self.catalog.watch().borrow().clone();
         let state = self.keys.state();
         let store = crate::calls_store();
-        let (writes, held) = hold_calls(&state, &store, &catalog);
+        let (writes, held) = hold_calls(state.reader(), &store, &catalog);
         let mut writes: Vec<_> = writes.collect();
-        writes.extend(restart_schedules(&state, &catalog, self.queue.parts.clock.now_ms()));
+        writes.extend(restart_schedules(state.reader(), &catalog, self.queue.parts.clock.now_ms()));
         self.keys.write(&self.queue.store, writes).await.unwrap();
 
         let queue = Arc::clone(&self.queue);
@@ -204,7 +204,7 @@ async fn a_schedule_whose_state_is_newer_than_the_catalog_continues() {
     let bench = Bench::new().await;
     bench.set_schedule(json!({ "every": "2m" })).await;
     let rows = newer.keys.state();
-    let rows = rows.entries().map(|(key, entry)| set(key.key, entry.value));
+    let rows = rows.reader().entries().map(|(key, entry)| set(key.key, entry.value));
     bench.keys.write(&bench.queue.store, rows.collect()).await.unwrap();
     bench.restore().await;
     bench.start_scheduler();

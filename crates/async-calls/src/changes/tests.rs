@@ -24,7 +24,7 @@ fn new_call(id: InvocationId) -> PreparedCall {
 
 /// The revision of the writes; `None` if a condition does not hold.
 fn apply(state: &mut KeySpace, writes: Vec<Write>) -> Option<u64> {
-    match state.apply(&Proposal { store: calls_store(), ..proposal(1, writes) }) {
+    match state.apply(&Proposal { store: calls_store(), ..proposal(1, writes) }).unwrap() {
         Outcome::Written(written) => Some(written.revision),
         Outcome::Conflict(_) => None,
         Outcome::Refused { message, .. } => panic!("{message}"),
@@ -59,12 +59,12 @@ impl Model {
     }
 
     fn has(&self, key: &Key) -> bool {
-        CallsView { state: &self.state, store: &calls_store(), now_ms: 1 }.has(key)
+        CallsView { state: self.state.reader(), store: &calls_store(), now_ms: 1 }.has(key)
     }
 
     fn live(&self, call: usize) -> Option<(CallRecord, u64)> {
         let store = calls_store();
-        CallsView { state: &self.state, store: &store, now_ms: 1 }.read(&call_key(self.ids[call])).unwrap()
+        CallsView { state: self.state.reader(), store: &store, now_ms: 1 }.read(&call_key(self.ids[call])).unwrap()
     }
 
     /// All states that can follow.
@@ -195,7 +195,7 @@ fn a_dead_letter_is_sent_again_or_deleted_with_all_its_rows() {
     assert_eq!(apply(&mut state, again), None, "only once");
     apply(&mut state, end_writes(id, &letter, revision, &RETENTION)).unwrap();
     apply(&mut state, purge_writes(id, &letter.call.function)).unwrap();
-    let left: Vec<_> = state.entries().map(|(key, _)| key.key.to_string()).collect();
+    let left: Vec<_> = state.reader().entries().map(|(key, _)| key.key.to_string()).collect();
     assert_eq!(left, ["n/default/mail", "s/default"], "only the totals");
 }
 
@@ -213,9 +213,9 @@ fn the_end_of_a_call_leaves_a_row_for_the_next_one_in_its_order() {
 
     let (call, revision) = first.unwrap();
     let store = calls_store();
-    assert_eq!(CallsView { state: &state, store: &store, now_ms: 1 }.first_in_order("ab"), Some(ids[0]));
+    assert_eq!(CallsView { state: state.reader(), store: &store, now_ms: 1 }.first_in_order("ab"), Some(ids[0]));
     apply(&mut state, end_writes(ids[0], &ended(call.clone(), CallEnd::Finished), revision, &RETENTION)).unwrap();
-    let view = CallsView { state: &state, store: &store, now_ms: 1 };
+    let view = CallsView { state: state.reader(), store: &store, now_ms: 1 };
     assert_eq!(view.first_in_order("ab"), Some(ids[1]));
     let rows: Vec<_> = view.due_rows(&QueueName::of(&call), crate::rows::Turn::New).collect();
     assert!(rows.iter().any(|row| row.id == ids[0] && row.order() == Some("ab")), "{rows:?}");

@@ -290,7 +290,7 @@ async fn the_calls_of_a_lost_node_restart() {
 
     let state = bench.keys.state();
     let store = crate::calls_store();
-    let view = CallsView { state: &state, store: &store, now_ms: 2_000 };
+    let view = CallsView { state: state.reader(), store: &store, now_ms: 2_000 };
     let (mut call, revision) = view.read::<CallRecord>(&call_key(id)).unwrap().unwrap();
     call.attempts = 1;
     call.lease = Some(Lease { node: NodeId(2), generation: 1 });

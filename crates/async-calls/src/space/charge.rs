@@ -1,7 +1,7 @@
 //! Which namespace a row counts against, and whether it may be deleted early.
 
 use bytes::Bytes;
-use onrush_kv::{Accounting, Charge, ChargeKind, Key, KeySpace, Write, stored_bytes};
+use onrush_kv::{Accounting, Charge, ChargeKind, Key, KeyReader, Write, stored_bytes};
 
 use crate::{
     encoding::CallOwner,
@@ -22,7 +22,7 @@ pub const CALL_ACCOUNTING: Accounting = Accounting { direct: direct_charge, depe
 pub trait RowEviction: Send + Sync {
     /// The writes that delete a result with all its rows; empty for the rows of other features. A long
     /// list is split into batches, so conditional writes must come first.
-    fn eviction_writes(&self, state: &KeySpace, key: &Key) -> Vec<Write>;
+    fn eviction_writes(&self, state: KeyReader<'_>, key: &Key) -> Vec<Write>;
 
     /// Records that the [`eviction_writes`](Self::eviction_writes) of one row have taken effect.
     fn count_eviction(&self);
@@ -56,7 +56,7 @@ fn direct_charge(key: &Key, value: &Bytes) -> Option<Charge> {
 }
 
 /// The charge of an idempotency key from cluster version 7. The namespace is known only while the key's call is stored.
-fn old_key_charge(state: &KeySpace, key: &Key) -> Option<Charge> {
+fn old_key_charge(state: KeyReader<'_>, key: &Key) -> Option<Charge> {
     key.as_str().strip_prefix("k/")?;
     let view = CallsView { state, store: &calls_store(), now_ms: 0 };
     let value = view.entry(key)?.value;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use onrush_kv::{Account, Change, Evictable, KeySpace, Write};
+use onrush_kv::{Account, Change, Evictable, KeyReader, KeySpace, ReadError, Write};
 use onrush_types::Label;
 
 use super::{
@@ -31,20 +31,23 @@ pub(crate) struct SpaceKeeper {
 
 /// A planned deletion of a result.
 struct Eviction<'a> {
-    namespace: &'a Label,
+    namespace: Label,
     /// `None` for a call.
     feature: Option<&'a dyn RowEviction>,
 }
 
 impl SpaceKeeper {
     /// Enforces the shares in this state of the store. The next round retries failed writes.
-    pub(crate) async fn enforce(&mut self, queue: &Arc<CallQueue>, state: &Arc<KeySpace>) {
+    pub(crate) async fn enforce(&mut self, queue: &Arc<CallQueue>, state: &KeySpace) -> Result<(), ReadError> {
         let (space, share) = queue.divide_space(state);
-        let view = CallsView { state, store: &queue.store, now_ms: 0 };
-        let pressures = self.pressure_writes(view, space, share);
-        tokio::join!(queue.write_changes(pressures), self.evict(queue, view, share));
+        let (pressures, evictions) = state.read_in_place(|state| {
+            let view = CallsView { state, store: &queue.store, now_ms: 0 };
+            (self.pressure_writes(view, space, share), plan_evictions(queue, view, share))
+        })?;
+        tokio::join!(queue.write_changes(pressures), self.evict(queue, evictions));
 
         self.log.flush();
+        Ok(())
     }
 
     /// The writes that bring the stored pressures up to date.
@@ -66,26 +69,11 @@ impl SpaceKeeper {
         changed
     }
 
-    async fn evict(&mut self, queue: &Arc<CallQueue>, view: CallsView<'_>, share: u64) {
-        let mut evictions = Vec::new();
-        let mut deletions = Vec::new();
-        for (namespace, account) in view.state.accounts() {
-            let usage = Usage::from(account);
-            if usage.evictable == 0 || usage.total <= usage.allowance(share) {
-                continue;
-            }
-            view.state.read_in_place(|| {
-                for evictable in find_excess(usage, share, view.state.evictable(namespace)) {
-                    let Some((deletion, feature)) = plan_deletion(queue, view, &evictable) else { continue };
-                    evictions.push(Eviction { namespace, feature });
-                    deletions.push(deletion);
-                }
-            });
-        }
-
+    async fn evict(&mut self, queue: &Arc<CallQueue>, planned: Vec<(Eviction<'_>, EarlyDeletion)>) {
+        let (evictions, deletions): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
         let are_deleted = queue.delete_early(deletions).await;
         for (eviction, _) in evictions.into_iter().zip(are_deleted).filter(|(_, is_deleted)| *is_deleted) {
-            self.log.events_of(eviction.namespace).results += 1;
+            self.log.events_of(&eviction.namespace).results += 1;
             eviction.feature.map_or_else(metrics::count_evicted, RowEviction::count_eviction);
         }
     }
@@ -93,11 +81,15 @@ impl SpaceKeeper {
 
 impl CallQueue {
     /// The part of its share that each namespace needs for all but results, in any replica.
-    pub fn used_shares(&self, state: &KeySpace) -> Vec<(Label, f64)> {
+    ///
+    /// # Errors
+    /// A read of the replica's table has failed.
+    pub fn used_shares(&self, state: &KeySpace) -> Result<Vec<(Label, f64)>, ReadError> {
         let (_, share) = self.divide_space(state);
-        let accounts = state.accounts();
-        let used_share = |namespace, account| find_usage(state, namespace, account, share).pinned_ratio(share);
-        accounts.map(|(namespace, account)| (namespace.clone(), used_share(namespace, account))).collect()
+        state.read_in_place(|reader| {
+            let used_share = |namespace, account| find_usage(reader, namespace, account, share).pinned_ratio(share);
+            state.accounts().map(|(namespace, account)| (namespace.clone(), used_share(namespace, account))).collect()
+        })
     }
 
     /// The space of the store, and the share of a namespace.
@@ -110,19 +102,34 @@ impl CallQueue {
 
 /// Builds before cluster version 10 have charged dead letters as evictable, and a row keeps its charge. They follow
 /// the results in the index.
-fn find_usage(state: &KeySpace, namespace: &Label, account: Account, share: u64) -> Usage {
+fn find_usage(state: KeyReader<'_>, namespace: &Label, account: Account, share: u64) -> Usage {
     let usage = Usage::from(account);
     if usage.evictable == 0 || usage.total < usage.allowance(share) / 8 * 7 {
         return usage;
     }
     let mut results = 0;
-    for row in state.read_in_place(|| state.evictable(namespace).take(MAX_COUNTED).collect::<Vec<_>>()) {
+    for row in state.evictable(namespace).take(MAX_COUNTED) {
         if row.is_dead_letter {
             return Usage { evictable: results, ..usage };
         }
         results += row.frees;
     }
     usage
+}
+
+fn plan_evictions<'a>(queue: &'a CallQueue, view: CallsView<'_>, share: u64) -> Vec<(Eviction<'a>, EarlyDeletion)> {
+    let mut planned = Vec::new();
+    for (namespace, account) in view.state.accounts() {
+        let usage = Usage::from(account);
+        if usage.evictable == 0 || usage.total <= usage.allowance(share) {
+            continue;
+        }
+        for evictable in find_excess(usage, share, view.state.evictable(namespace)) {
+            let Some((deletion, feature)) = plan_deletion(queue, view, &evictable) else { continue };
+            planned.push((Eviction { namespace: namespace.clone(), feature }, deletion));
+        }
+    }
+    planned
 }
 
 /// The results to evict so that a namespace fits into its share.

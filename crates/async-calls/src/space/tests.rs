@@ -156,22 +156,24 @@ async fn new_calls_are_refused_instead_of_evicting_dead_letters() {
 
     // As an earlier build has charged them.
     let mut state = KeySpace::clone(&bench.keys.state());
-    state.set_accounting(Accounting {
-        direct: |key, value| {
-            let charge = (super::CALL_ACCOUNTING.direct)(key, value)?;
-            let is_letter = key.as_str().starts_with("x/");
-            Some(if is_letter {
-                Charge { kind: ChargeKind::DeadLetter { frees: charge.bytes }, ..charge }
-            } else {
-                charge
-            })
-        },
-        ..super::CALL_ACCOUNTING
-    });
+    state
+        .set_accounting(Accounting {
+            direct: |key, value| {
+                let charge = (super::CALL_ACCOUNTING.direct)(key, value)?;
+                let is_letter = key.as_str().starts_with("x/");
+                Some(if is_letter {
+                    Charge { kind: ChargeKind::DeadLetter { frees: charge.bytes }, ..charge }
+                } else {
+                    charge
+                })
+            },
+            ..super::CALL_ACCOUNTING
+        })
+        .unwrap();
     let state = Arc::new(state);
     super::SpaceKeeper::default().enforce(&bench.queue, &state).await;
     assert!(!bench.are_known(&letters).await.contains(&false));
-    assert!(bench.queue.used_shares(&state).iter().any(|(_, used)| *used >= 1.0));
+    assert!(bench.queue.used_shares(&state).unwrap().iter().any(|(_, used)| *used >= 1.0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -228,7 +230,7 @@ async fn a_namespace_full_of_keys_is_refused_only_new_keys() {
 
     // Each write deletes some expired rows.
     bench.keys.set_time(25 * 3_600_000);
-    while bench.keys.state().has_expired_entries(25 * 3_600_000) {
+    while bench.keys.state().reader().has_expired_entries(25 * 3_600_000) {
         bench.keys.write(&calls_store(), Vec::new()).await.unwrap();
     }
     sleep(Duration::from_secs(2)).await;
@@ -286,8 +288,8 @@ async fn the_usage_that_proposals_have_tracked_is_that_of_the_rows() {
     }
 
     let tracked = bench.keys.state();
-    let mut rebuilt = KeySpace::restore(tracked.revision, tracked.time_ms, tracked.entries(), []);
-    rebuilt.set_accounting(super::CALL_ACCOUNTING);
+    let mut rebuilt = KeySpace::restore(tracked.revision, tracked.time_ms, tracked.reader().entries(), []);
+    rebuilt.set_accounting(super::CALL_ACCOUNTING).unwrap();
     assert_eq!(tracked.accounts().collect::<Vec<_>>(), rebuilt.accounts().collect::<Vec<_>>());
     let charged: u64 = rebuilt.accounts().map(|(_, account)| account.total).sum();
     let stored = bench.keys.state().stored_bytes(None);

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join3;
 use onrush_catalog::Catalog;
-use onrush_kv::{KeySpace, StoreReplica};
+use onrush_kv::{KeyReader, StoreReplica};
 use onrush_types::{FunctionName, Label, Revision};
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -59,10 +59,8 @@ impl EventFollower {
         loop {
             let catalog = self.queue.parts.catalog.borrow().clone();
             let now_ms = self.queue.parts.clock.now_ms();
-            let survey = |state: Arc<KeySpace>| {
-                survey_health(CallsView { state: &state, store: &self.queue.store, now_ms }, &catalog)
-            };
-            let survey = self.replica.leading_state().map(survey).unwrap_or_default();
+            let store = &self.queue.store;
+            let survey = self.read_as_leader(|state| survey_health(CallsView { state, store, now_ms }, &catalog));
             metrics::set_failing_triggers(&survey.failing);
             self.queue.write_changes(survey.outdated).await;
             sleep(SURVEY_INTERVAL).await;
@@ -79,8 +77,7 @@ impl EventFollower {
             interval = if self.replica.leading_state().is_some() { LEADER_INTERVAL } else { FOLLOWER_INTERVAL };
 
             let catalog = self.queue.parts.catalog.borrow().clone();
-            let state = self.replica.leading_state();
-            let wanted = state.map(|state| self.find_triggers(&catalog, &state)).unwrap_or_default();
+            let wanted = self.read_as_leader(|state| self.find_triggers(&catalog, state));
 
             followed.retain(|trigger, task| wanted.contains_key(trigger) && !task.is_finished());
             for (trigger, (source, events)) in wanted {
@@ -91,11 +88,16 @@ impl EventFollower {
         }
     }
 
+    /// A node that does not lead finds nothing. Neither does one whose read fails, since that stops its replica.
+    fn read_as_leader<T: Default>(&self, read: impl FnOnce(KeyReader<'_>) -> T) -> T {
+        self.replica.leading_state().and_then(|state| state.read(read).ok()).unwrap_or_default()
+    }
+
     /// All triggers that a source provides, with the source.
     fn find_triggers(
         &self,
         catalog: &Catalog,
-        state: &KeySpace,
+        state: KeyReader<'_>,
     ) -> BTreeMap<TriggerVersion, (Arc<dyn EventSource>, EventSink)> {
         let view = CallsView { state, store: &self.queue.store, now_ms: 0 };
         let mut found = BTreeMap::new();

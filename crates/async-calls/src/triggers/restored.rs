@@ -1,7 +1,7 @@
 //! Schedules in a cluster that was restored or recovered.
 
 use onrush_catalog::Catalog;
-use onrush_kv::{Change, KeySpace, Write};
+use onrush_kv::{Change, KeyReader, Write};
 
 use super::{state::ScheduleState, time_zones::TimeZones, timing::Timing};
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 ///
 /// Backups of older builds have no states, and the scheduler would repeat the ticks of the last minutes. After a
 /// recovery, a state can be newer than the catalog, and the scheduler would wait for that catalog forever.
-pub fn restart_schedules(state: &KeySpace, catalog: &Catalog, now_ms: u64) -> Vec<Write> {
+pub fn restart_schedules(state: KeyReader<'_>, catalog: &Catalog, now_ms: u64) -> Vec<Write> {
     let store = calls_store();
     let view = CallsView { state, store: &store, now_ms: 0 };
     let mut zones = TimeZones::default();
@@ -40,7 +40,7 @@ pub fn restart_schedules(state: &KeySpace, catalog: &Catalog, now_ms: u64) -> Ve
 }
 
 /// The writes that pause every schedule that has a state.
-pub fn pause_schedules(state: &KeySpace) -> Vec<Write> {
+pub fn pause_schedules(state: KeyReader<'_>) -> Vec<Write> {
     let store = calls_store();
     let view = CallsView { state, store: &store, now_ms: 0 };
     let mut writes = Vec::new();

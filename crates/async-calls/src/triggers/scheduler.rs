@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use onrush_catalog::Catalog;
-use onrush_kv::{Change, Condition, KeySpace, StoreError, StoreReplica, Write};
+use onrush_kv::{Change, Condition, KeyReader, StoreError, StoreReplica, Write};
 use onrush_types::{Code, InvocationId, Overlap};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -121,8 +121,14 @@ impl Scheduler {
                     if must_check_next {
                         schedules.invalid.iter().for_each(|(reports, why)| reports.report_failure(why));
                     }
-                    let round = self.plan_round(&schedules, &state, clock, must_clean.then_some(revision));
-                    self.finish_round(round).await
+                    let clean_until = must_clean.then_some(revision);
+                    match state.read(|reader| self.plan_round(&schedules, reader, clock, clean_until)) {
+                        Ok(round) => self.finish_round(round).await,
+                        Err(error) => {
+                            self.queue.progress.schedules.fail(error);
+                            LEADER_INTERVAL
+                        }
+                    }
                 }
             };
             self.queue.progress.schedules.finish();
@@ -136,7 +142,7 @@ impl Scheduler {
     fn plan_round<'a>(
         &self,
         schedules: &'a Schedules,
-        state: &KeySpace,
+        state: KeyReader<'_>,
         clock: ClockReading,
         clean_until: Option<u64>,
     ) -> Round<'a> {

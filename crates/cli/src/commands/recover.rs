@@ -17,7 +17,8 @@ use crate::{
 pub(super) fn run(args: &RecoverArgs, format: OutputFormat) -> Result<(), CliError> {
     let recovery = Recovery::inspect(&args.data_dir, &args.from)?;
     let missing = recovery.missing_artifacts();
-    let warnings = collect_warnings(&recovery, &missing);
+    let missing_objects = recovery.missing_objects()?;
+    let warnings = collect_warnings(&recovery, &missing, missing_objects);
     if format == OutputFormat::Table {
         output::print_line(format_groups(recovery.groups()))?;
         warnings.iter().for_each(|warning| output::print_note(format_args!("warning: {warning}")));
@@ -35,7 +36,9 @@ pub(super) fn run(args: &RecoverArgs, format: OutputFormat) -> Result<(), CliErr
     let node = args.yes.then(|| recovery.finish()).transpose()?;
 
     match (format, node) {
-        (OutputFormat::Json, node) => output::print_json(&to_document(&recovery, node.as_ref(), &missing, &warnings)),
+        (OutputFormat::Json, node) => {
+            output::print_json(&to_document(&recovery, node.as_ref(), &missing, missing_objects, &warnings))
+        }
         (OutputFormat::Table, None) => output::print_line(describe_candidate(&recovery)),
         (OutputFormat::Table, Some(node)) => {
             print_lost_secrets(&node.catalog);
@@ -46,7 +49,7 @@ pub(super) fn run(args: &RecoverArgs, format: OutputFormat) -> Result<(), CliErr
     }
 }
 
-fn collect_warnings(recovery: &Recovery, missing: &MissingArtifacts) -> Vec<String> {
+fn collect_warnings(recovery: &Recovery, missing: &MissingArtifacts, missing_objects: usize) -> Vec<String> {
     let mut warnings: Vec<_> = recovery.groups().iter().filter_map(GroupReport::problem).collect();
     for CopyReport { node, state } in recovery.groups().iter().flat_map(|group| &group.copies) {
         if let CopyState::Unreadable(why) = state {
@@ -63,11 +66,10 @@ fn collect_warnings(recovery: &Recovery, missing: &MissingArtifacts) -> Vec<Stri
             output::join_names(&functions)
         ));
     }
-    let objects = recovery.missing_objects();
-    if objects > 0 {
+    if missing_objects > 0 {
         warnings.push(format!(
-            "the content of {objects} objects is not on this node. Unless it is in an S3 bucket, name the other \
-             survivors with --from"
+            "the content of {missing_objects} objects is not on this node. Unless it is in an S3 bucket, name the \
+             other survivors with --from"
         ));
     }
     warnings
@@ -129,6 +131,7 @@ fn to_document(
     recovery: &Recovery,
     node: Option<&RecoveredNode>,
     missing: &MissingArtifacts,
+    missing_objects: usize,
     warnings: &[String],
 ) -> Value {
     let mut document = match node {
@@ -136,7 +139,7 @@ fn to_document(
         None => new_cluster_document(recovery.identity(), recovery.catalog(), missing),
     };
     document["log_end"] = json!(own_log_end(recovery).filter(|_| node.is_none()));
-    document["missing"]["objects"] = json!(recovery.missing_objects());
+    document["missing"]["objects"] = json!(missing_objects);
     document["groups"] = recovery.groups().iter().map(group_document).collect();
     document["warnings"] = json!(warnings);
     document

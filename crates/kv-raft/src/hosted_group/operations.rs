@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use onrush_kv::{
-    Consistency, Key, KeyPage, KeySpace, Outcome, Proposal, Quota, StampClock, StoreError, catch_read_error,
-};
+use onrush_kv::{Consistency, Key, KeyPage, KeyReader, KeySpace, Outcome, Proposal, Quota, StampClock, StoreError};
 use onrush_proto::stores::{StoreOperation, StoreReply, StoreRequest};
 use onrush_raft::{Leadership, ProposeError, RaftGroup};
 use onrush_types::{Code, DEFAULT_NAMESPACE, Label, RequestId, StoreName};
@@ -58,9 +56,9 @@ impl HostedGroup {
 
     fn needs_empty_proposal(&self) -> bool {
         let state = Arc::clone(&self.group.view().borrow());
-        let has_expired = || state.needs_stamp(&self.stamps.stamp());
+        let has_expired = || state.read(|reader| reader.needs_stamp(&self.stamps.stamp()));
         // A failed read stops the replica.
-        self.changed_disk_bytes(state.disk_bytes) > 0 || catch_read_error(has_expired).unwrap_or(false)
+        self.changed_disk_bytes(state.disk_bytes) > 0 || has_expired() == Ok(true)
     }
 
     /// A proposal that only advances the group's time; none while the cluster accepts no changes.
@@ -148,7 +146,6 @@ fn has_expired_entry(reply: &StoreReply, now_ms: u64) -> bool {
 
 /// Reads on this thread unless that may wait for the disk.
 async fn read_state(state: &Arc<KeySpace>, operation: &StoreOperation, now_ms: u64) -> Result<StoreReply, StoreError> {
-    let failed = |why: String| StoreError::new(Code::Unavailable, format!("a replica of the store has failed: {why}"));
     let may_block = match operation {
         StoreOperation::Get { store, keys } => keys.iter().any(|key| state.may_block_on(store, key)),
         StoreOperation::List { .. } => state.table.may_block(),
@@ -157,15 +154,15 @@ async fn read_state(state: &Arc<KeySpace>, operation: &StoreOperation, now_ms: u
     let reply = if may_block {
         let state = Arc::clone(state);
         let operation = operation.clone();
-        let reply = spawn_blocking(move || catch_read_error(|| reply_to(&state, &operation, now_ms))).await;
-        reply.map_err(|error| failed(error.to_string()))?
+        let reply = spawn_blocking(move || state.read(|reader| reply_to(reader, &operation, now_ms))).await;
+        reply.map_err(|error| StoreError::new(Code::Unavailable, format!("a read of the store has failed: {error}")))?
     } else {
-        catch_read_error(|| reply_to(state, operation, now_ms))
+        state.read(|reader| reply_to(reader, operation, now_ms))
     };
-    reply.map_err(|error| failed(error.to_string()))
+    Ok(reply?)
 }
 
-fn reply_to(state: &KeySpace, operation: &StoreOperation, now_ms: u64) -> StoreReply {
+fn reply_to(state: KeyReader<'_>, operation: &StoreOperation, now_ms: u64) -> StoreReply {
     match operation {
         StoreOperation::Get { store, keys } => {
             let entry = |key: &Key| Some((key.clone(), state.get(store, key, now_ms)?));

@@ -4,7 +4,7 @@ mod members; // three replicas over a network in memory
 
 use std::{fs, path::Path, time::Duration};
 
-use onrush_kv::{Change, Quota, Write, catch_read_error, fake::proposal};
+use onrush_kv::{Change, Quota, Write, fake::proposal};
 use onrush_raft::storage::{
     self, Storage, StorageConfig,
     memory_disk::{self, MemoryDisk},
@@ -48,7 +48,7 @@ async fn a_power_cut_at_any_write_of_a_conversion_or_a_flush_loses_nothing() {
         let mut storage = open(&disk);
         let mut expected = KeySpace::default();
         for (round, proposals) in rounds.iter().enumerate().take(last_round + 1) {
-            proposals.iter().for_each(|proposal| drop(expected.apply(proposal)));
+            proposals.iter().for_each(|proposal| drop(expected.apply(proposal).unwrap()));
             storage.commit(1, proposals.clone());
             disk.fail_after((round == last_round).then_some(writes_left));
             let is_built = storage.build_snapshot().await.is_ok();
@@ -62,7 +62,7 @@ async fn a_power_cut_at_any_write_of_a_conversion_or_a_flush_loses_nothing() {
 
         disk.cut_power();
         let state = Arc::clone(&open(&disk).view.borrow());
-        assert!(*state == expected && state.matches_checksum(), "round {last_round}, {writes_left} writes");
+        assert!(*state == expected && state.reader().matches_checksum(), "round {last_round}, {writes_left} writes");
     }
     assert_eq!(failures, 3 + 1 + 1, "a conversion has three writes, and a flush one");
 }
@@ -86,7 +86,7 @@ async fn a_conversion_without_space_keeps_the_old_snapshot_and_waits() {
     };
     tokio::join!(storage.build_snapshot(), free_space).0.unwrap();
     let state = Arc::clone(&storage.view.borrow());
-    assert!(state.table.has_base() && state.entries().count() == 100);
+    assert!(state.table.has_base() && state.reader().entries().count() == 100);
 }
 
 #[tokio::test]
@@ -97,7 +97,7 @@ async fn a_flush_frees_the_memory_of_an_idle_group() {
     storage.build_snapshot().await.unwrap();
 
     let state = Arc::clone(&storage.view.borrow());
-    assert_eq!((state.table.overlay_bytes(), state.entries().count()), (0, 100));
+    assert_eq!((state.table.overlay_bytes(), state.reader().entries().count()), (0, 100));
 }
 
 #[tokio::test]
@@ -115,8 +115,8 @@ async fn entries_wait_for_a_disk_that_is_slower_than_the_writes() {
 /// A directory whose entries are only in its table.
 fn write_directory(dir: &Path) -> KeySpace {
     let mut state = KeySpace::default();
-    state.apply(&move_to_disk());
-    state.apply(&proposal(1, (0..1_000).map(|key| set(key, format!("{:x}", key * 7_919))).collect()));
+    state.apply(&move_to_disk()).unwrap();
+    state.apply(&proposal(1, (0..1_000).map(|key| set(key, format!("{:x}", key * 7_919))).collect())).unwrap();
     let replace = |old: &mut KeySpaceState| *old = KeySpaceState::new(state.clone());
     storage::reset_to_single_voter(dir, &StorageConfig::default(), NodeId(1), replace).unwrap();
     state
@@ -151,7 +151,7 @@ async fn a_flush_on_a_real_disk_outlasts_the_file_that_a_killed_one_has_left() {
 
         let mut storage = storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()).unwrap();
         let change = proposal(2, vec![set(round, "new"), delete(10 + round), set(2_000 + round, "new")]);
-        expected.apply(&change);
+        expected.apply(&change).unwrap();
         storage.commit_on_any_disk(9, vec![change]).await;
         storage.build_snapshot().await.unwrap();
     }
@@ -168,7 +168,9 @@ fn a_key_of_a_large_table_may_block_only_until_it_is_cached() {
         (0..10_000).map(|key| (0..100 + key % 2 * 2_500).map(|_| random.random()).collect()).collect();
     let writes: Vec<_> = values.iter().enumerate().map(|(key, value)| set(key, value.clone())).collect();
     let mut state = KeySpace::default();
-    state.apply(&Proposal { writes: writes.clone(), quota: Quota::fixed(u64::MAX, u64::MAX, 0), ..move_to_disk() });
+    state
+        .apply(&Proposal { writes: writes.clone(), quota: Quota::fixed(u64::MAX, u64::MAX, 0), ..move_to_disk() })
+        .unwrap();
     let replace = |old: &mut KeySpaceState| *old = KeySpaceState::new(state.clone());
     storage::reset_to_single_voter(dir.path(), &StorageConfig::default(), NodeId(1), replace).unwrap();
 
@@ -177,7 +179,7 @@ fn a_key_of_a_large_table_may_block_only_until_it_is_cached() {
     let store = move_to_disk().store;
     for (Write { key, .. }, value) in writes.iter().zip(&values).step_by(501) {
         assert!(state.may_block_on(&store, key), "{key}");
-        assert_eq!(state.get(&store, key, 0).unwrap().value, value);
+        assert_eq!(state.reader().get(&store, key, 0).unwrap().value, value);
         assert!(!state.may_block_on(&store, key), "{key}");
     }
 }
@@ -206,8 +208,8 @@ fn a_damaged_file_of_a_table_is_refused_or_fails_its_read_and_never_hides_an_ent
 
             let is_recoverable = storage::read_member::<KeySpaceState>(dir.path(), &StorageConfig::default()).is_ok();
             match storage::open::<KeySpaceState>(dir.path(), &StorageConfig::default()) {
-                Ok(storage) => match catch_read_error(|| **storage.view.borrow() == expected) {
-                    Ok(is_whole) => assert!(is_whole && is_recoverable, "{name}"),
+                Ok(storage) => match storage.view.borrow().read(|reader| reader.entries().count()) {
+                    Ok(_) => assert!(**storage.view.borrow() == expected && is_recoverable, "{name}"),
                     Err(_) => {
                         assert!(!is_recoverable, "{name}: `recover` could choose this replica");
                         failed_reads += 1;

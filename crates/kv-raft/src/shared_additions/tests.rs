@@ -22,8 +22,8 @@ impl Propose for GatedStore {
         }
         let proposal = Proposal { quota: self.quota, ..proposal(0, writes) };
         let mut state = self.state.lock();
-        state.apply(&proposal);
-        Ok(state.apply(&proposal))
+        state.apply(&proposal).unwrap();
+        Ok(state.apply(&proposal).unwrap())
     }
 }
 
@@ -126,7 +126,7 @@ async fn the_addition_that_creates_the_counter_sets_its_expiry() {
         callers.push(fixture.start(Condition::None, 1, expires_ms).await);
     }
     assert_eq!(fixture.values(callers).await, [1, 1, 1, 2, 3].map(Ok), "the first two have expired immediately");
-    assert_eq!(fixture.store.state.lock().entries().next().unwrap().1.expires_ms, Some(500));
+    assert_eq!(fixture.store.state.lock().reader().entries().next().unwrap().1.expires_ms, Some(500));
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,7 +160,7 @@ impl Propose for SlowStore {
         sleep(Duration::from_millis(4)).await;
         let mut state = self.0.lock();
         state.1 += 1;
-        Ok(state.0.apply(&proposal(0, writes)))
+        Ok(state.0.apply(&proposal(0, writes)).unwrap())
     }
 }
 

@@ -72,7 +72,7 @@ fn reopen(state: &KeySpace, disk: &FakeRows) -> KeySpace {
     opened.request_order = state.request_order.clone();
     opened.set_summary(state.summary().unwrap());
     opened.table = Table::over(Arc::new(disk.clone()));
-    opened.set_accounting(ACCOUNTING);
+    opened.set_accounting(ACCOUNTING).unwrap();
     opened
 }
 
@@ -86,20 +86,20 @@ proptest! {
         let mut disk = FakeRows::default();
         let mut map = BTreeMap::new();
         let mut in_memory = KeySpace::default();
-        in_memory.set_accounting(ACCOUNTING);
+        in_memory.set_accounting(ACCOUNTING).unwrap();
         let mut on_disk = KeySpace { disk_bytes: 1, ..in_memory.clone() };
 
         for (at_ms, (number, writes, event)) in (0..).step_by(5).zip(steps) {
             let quota = Quota::fixed(2_500, 3_500, 30);
             let proposal = Proposal { store: store(number), quota, ..proposal(at_ms, writes) };
             let mut unwritten = on_disk.clone();
-            let outcome = in_memory.apply(&proposal);
-            prop_assert_eq!(&on_disk.apply(&proposal), &outcome);
+            let outcome = in_memory.apply(&proposal).unwrap();
+            prop_assert_eq!(&on_disk.apply(&proposal).unwrap(), &outcome);
             map.retain(|_, entry: &mut Entry| !entry.is_expired(at_ms));
             if let Outcome::Written(written) = outcome {
                 record(&mut map, &proposal, written.revision);
             } else {
-                unwritten.apply(&Proposal { writes: Vec::new(), ..proposal.clone() });
+                unwritten.apply(&Proposal { writes: Vec::new(), ..proposal.clone() }).unwrap();
                 prop_assert!(on_disk.table.scan(all_keys()).eq(unwritten.table.scan(all_keys())), "also the indexes");
                 prop_assert_eq!((&on_disk.totals, &on_disk.accounts), (&unwritten.totals, &unwritten.accounts));
             }
@@ -111,7 +111,7 @@ proptest! {
                 on_disk = reopen(&on_disk, &disk);
             }
 
-            prop_assert!(on_disk.entries().eq(map.clone()) && on_disk.matches_checksum());
+            prop_assert!(on_disk.reader().entries().eq(map.clone()) && on_disk.reader().matches_checksum());
             prop_assert_eq!((on_disk.checksum(), &on_disk.totals), (in_memory.checksum(), &in_memory.totals));
             prop_assert_eq!(&on_disk.accounts, &in_memory.accounts);
             let range = KeyRange { prefix: "a".to_owned(), after: "a\0".parse().ok(), limit: 3 };
@@ -121,13 +121,13 @@ proptest! {
             };
             let listed = map.iter().filter(|(key, entry)| is_listed(key, entry)).take(3);
             let listed: Vec<_> = listed.map(|(key, entry)| (key.key.clone(), entry.clone())).collect();
-            prop_assert_eq!(on_disk.list(&proposal.store, &range, at_ms).entries, listed);
+            prop_assert_eq!(on_disk.reader().list(&proposal.store, &range, at_ms).entries, listed);
         }
 
         let mut results: Vec<_> = map.iter().filter(|(key, _)| key.key.as_str().starts_with('a')).collect();
         results.sort_by_key(|(_, entry)| entry.revision);
         let sizes = || results.iter().map(|(key, entry)| (key.key.clone(), stored_bytes(&key.key, &entry.value)));
-        prop_assert!(on_disk.evictable(&label("one")).map(|result| (result.key, result.frees)).eq(sizes()));
+        prop_assert!(on_disk.reader().evictable(&label("one")).map(|result| (result.key, result.frees)).eq(sizes()));
         let account = on_disk.accounts.get(&label("one")).copied().unwrap_or_default();
         prop_assert_eq!(account.evictable, sizes().map(|(_, bytes)| bytes).sum::<u64>());
     }
@@ -138,9 +138,31 @@ fn a_table_that_has_lost_a_row_does_not_match_its_checksum() {
     let set = |key: &str| Write::new(key.parse().unwrap(), Change::Set { value: "x".into(), expires_ms: None });
     let proposal = proposal(1, vec![set("a"), set("b")]);
     let mut state = KeySpace::default();
-    state.apply(&proposal);
-    assert!(state.matches_checksum());
+    state.apply(&proposal).unwrap();
+    assert!(state.reader().matches_checksum());
 
     state.table.remove(&rows::entry_key(&proposal.store, &"a".parse().unwrap()));
-    assert!(!state.matches_checksum());
+    assert!(!state.reader().matches_checksum());
+}
+
+#[test]
+fn a_failed_read_is_the_error_of_each_method_that_reads() {
+    let key: crate::Key = "a".parse().unwrap();
+    let set = proposal(1, vec![Write::new(key.clone(), Change::Set { value: "x".into(), expires_ms: None })]);
+    let mut state = KeySpace::default();
+    state.apply(&set).unwrap();
+    let entry = state.reader().get(&set.store, &key, 0).unwrap();
+    let mut disk = FakeRows::default();
+    state.table = disk.flush(&state.table);
+    disk.set_failing(true);
+
+    let mut has_continued = false;
+    let read = state.read(|reader| has_continued = reader.get(&set.store, &key, 0).is_none());
+    assert!(read.is_err() && !has_continued);
+    assert!(state.read(|reader| reader.entries().count()).is_err());
+    assert!(state.clone().apply(&proposal(2, set.writes.clone())).is_err());
+    assert!(state.clone().insert(&set.store, &key, entry).is_err());
+    assert!(state.clone().remove(&set.store, &key).is_err());
+    assert!(state.clone().set_charge(&set.store, &key, None).is_err());
+    assert!(state.clone().set_accounting(ACCOUNTING).is_err());
 }

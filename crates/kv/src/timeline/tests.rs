@@ -42,7 +42,7 @@ impl Group {
     fn lock_through(&mut self, proposer_error_ms: i64, name: &str, ttl_ms: i64) -> bool {
         let at_ms = self.now_ms().saturating_add_signed(proposer_error_ms);
         let proposal = Proposal { stamp: Some(self.stamp()), ..lock_proposal(at_ms, name, ttl_ms) };
-        matches!(self.state.apply(&proposal), Outcome::Written(_))
+        matches!(self.state.apply(&proposal).unwrap(), Outcome::Written(_))
     }
 
     fn lock(&mut self, name: &str, ttl_ms: i64) -> bool {
@@ -52,8 +52,8 @@ impl Group {
     /// The remaining life of an entry after an empty proposal.
     fn remaining(&mut self, name: &str) -> Option<i64> {
         let empty = Proposal { stamp: Some(self.stamp()), ..proposal(self.now_ms(), Vec::new()) };
-        self.state.apply(&empty);
-        let entry = self.state.get(&empty.store, &name.parse().unwrap(), self.state.time_ms)?;
+        self.state.apply(&empty).unwrap();
+        let entry = self.state.reader().get(&empty.store, &name.parse().unwrap(), self.state.time_ms)?;
         Some(i64::try_from(entry.expires_ms? - self.now_ms()).unwrap())
     }
 }
@@ -80,7 +80,7 @@ fn a_proposer_with_a_wrong_clock_changes_no_lifetime() {
 fn a_proposal_without_a_stamp_no_longer_moves_the_time() {
     let mut group = Group::new();
     group.lock("earlier", HOUR);
-    group.state.apply(&lock_proposal(group.now_ms().saturating_add_signed(YEAR), "unstamped", MINUTE));
+    group.state.apply(&lock_proposal(group.now_ms().saturating_add_signed(YEAR), "unstamped", MINUTE)).unwrap();
     assert_eq!(["earlier", "unstamped"].map(|name| group.remaining(name)), [HOUR, MINUTE].map(Some));
 }
 
@@ -126,9 +126,9 @@ fn a_group_of_version_7_whose_time_is_ahead_recovers_and_its_expired_entries_sta
     // More than a few proposals delete.
     let expired: Vec<_> = (0..1_000).map(|number| format!("expired-{number}")).collect();
     for name in &expired {
-        group.state.apply(&lock_proposal(group.now_ms(), name, HOUR));
+        group.state.apply(&lock_proposal(group.now_ms(), name, HOUR)).unwrap();
     }
-    group.state.apply(&lock_proposal(group.now_ms().saturating_add_signed(YEAR), "ahead", MINUTE));
+    group.state.apply(&lock_proposal(group.now_ms().saturating_add_signed(YEAR), "ahead", MINUTE)).unwrap();
 
     assert!(group.lock("new", MINUTE) && !group.lock("new", MINUTE));
     assert_eq!(group.state.time_ms, group.now_ms());
@@ -140,7 +140,7 @@ fn a_group_of_version_7_whose_time_is_ahead_recovers_and_its_expired_entries_sta
 fn a_restored_state_without_a_time_keeps_its_expiry_times() {
     let mut group = Group::new();
     group.lock("restored", HOUR);
-    let entries = group.state.entries();
+    let entries = group.state.reader().entries();
     group.state = KeySpace::restore(1, 0, entries.collect::<Vec<_>>(), []);
     group.real_ms += MINUTE;
     group.is_confirmed = false;
@@ -173,14 +173,14 @@ fn an_overtaken_stamp_is_not_a_step() {
     let overtaken = Proposal { stamp: Some(group.stamp()), ..proposal(group.now_ms(), Vec::new()) };
     group.real_ms += MINUTE;
     group.lock("key", HOUR);
-    group.state.apply(&overtaken);
+    group.state.apply(&overtaken).unwrap();
     assert_eq!(group.state.time_ms, group.now_ms());
 }
 
 #[test]
 fn an_idle_leader_proposes_only_when_entries_depend_on_it() {
     let mut group = Group::new();
-    let needs_stamp = |group: &Group| group.state.needs_stamp(&group.stamp());
+    let needs_stamp = |group: &Group| group.state.reader().needs_stamp(&group.stamp());
     assert!(!needs_stamp(&group), "nothing expires");
     group.lock("key", 10 * SECOND);
     assert!(!needs_stamp(&group));
@@ -230,7 +230,7 @@ proptest! {
         let mut state = KeySpace { disk_bytes, ..KeySpace::default() };
         for (clock, monotonic_ms, now_ms, is_confirmed, at_ms) in stamps {
             let stamp = LeaderStamp { clock: clock.into(), monotonic_ms, now_ms, is_confirmed };
-            state.apply(&Proposal { stamp: Some(stamp), ..lock_proposal(at_ms, &at_ms.to_string(), i64::MAX) });
+            state.apply(&Proposal { stamp: Some(stamp), ..lock_proposal(at_ms, &at_ms.to_string(), i64::MAX) }).unwrap();
             prop_assert_eq!(state.expiries().count() as u64, state.key_count());
         }
     }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use onrush_async_calls::{calls_store, restart_schedules};
 use onrush_catalog::Catalog;
 use onrush_catalog_raft::{DataDir, NodeIdentity, RecoveredNode, RecoveryError, StorageConfig, StoredCatalog};
-use onrush_kv::KeySpace;
+use onrush_kv::{KeySpace, ReadError};
 use onrush_kv_raft::{StoppedGroup, StoreGroup, StoredReplica, install_group, read_replica};
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
@@ -137,9 +137,13 @@ impl Recovery {
     }
 
     /// The number of objects whose content no survivor has on its disk.
-    pub fn missing_objects(&self) -> usize {
+    ///
+    /// # Errors
+    /// The names of the objects cannot be read.
+    pub fn missing_objects(&self) -> anyhow::Result<usize> {
         let folders = self.object_folders();
-        self.object_contents().filter(|content| !folders.iter().any(|folder| has_blob(folder, *content))).count()
+        let is_missing = |content: &ArtifactRef| !folders.iter().any(|folder| has_blob(folder, *content));
+        Ok(self.read_object_contents(|contents| contents.filter(is_missing).count())?)
     }
 
     /// Creates the new cluster, also if a group has a [problem](GroupReport::problem). A private cluster gets new first
@@ -161,7 +165,8 @@ impl Recovery {
         super::add_key_group(&mut groups);
         for (group, mut stopped) in groups {
             if group == StoreGroup::Calls {
-                stopped.write(&calls_store(), restart_schedules(&stopped.state, &catalog, now_ms))?;
+                let writes = stopped.state.read(|calls| restart_schedules(calls, &catalog, now_ms))?;
+                stopped.write(&calls_store(), writes)?;
                 stopped.charge(onrush_workflows::ACCOUNTING)?;
             }
             let mut state = stopped.state;
@@ -182,7 +187,8 @@ impl Recovery {
         code.into_values().try_for_each(|artifact| complete_blob(&folders[0], &folders[1..], artifact))?;
 
         let folders = self.object_folders();
-        self.object_contents().try_for_each(|content| complete_blob(&folders[0], &folders[1..], content))
+        let complete = |content| complete_blob(&folders[0], &folders[1..], content);
+        self.read_object_contents(|mut contents| Iterator::try_for_each(&mut contents, complete))?
     }
 
     /// The catalog of another survivor may name a key from a rotation that this node has missed.
@@ -204,9 +210,12 @@ impl Recovery {
         self.survivors.iter().map(|survivor| data_paths(&survivor.dir).objects).collect()
     }
 
-    fn object_contents(&self) -> impl Iterator<Item = ArtifactRef> {
-        let names = self.states.get(&StoreGroup::Objects).into_iter().flat_map(KeySpace::entries);
-        names.filter_map(|(_, entry)| content_of(&entry).ok())
+    fn read_object_contents<T>(
+        &self,
+        read: impl FnOnce(&mut dyn Iterator<Item = ArtifactRef>) -> T,
+    ) -> Result<T, ReadError> {
+        let names = self.states.get(&StoreGroup::Objects).cloned().unwrap_or_default();
+        names.read(|names| read(&mut names.entries().filter_map(|(_, entry)| content_of(&entry).ok())))
     }
 }
 

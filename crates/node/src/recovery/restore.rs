@@ -12,7 +12,6 @@ use anyhow::bail;
 use onrush_async_calls::{HeldWork, calls_store, hold_calls, pause_schedules, restart_schedules};
 use onrush_catalog::{Catalog, Command, Proposal};
 use onrush_catalog_raft::{DataDir, RecoveredNode, RecoveryError, StorageConfig};
-use onrush_kv::catch_read_error;
 use onrush_kv_raft::{StoppedGroup, StoreGroup, install_group};
 use onrush_objects::content_of;
 use onrush_seams::{SystemClock, TokioNetwork, WallClock as _};
@@ -136,9 +135,9 @@ impl BackupRestore {
             Entry::Vacant(new) => new.insert(StoppedGroup::create(&paths.groups.join(SCRATCH))?),
         };
         if group == StoreGroup::Calls && stopped.state.key_count() == 0 {
-            stopped.state.set_accounting(ACCOUNTING);
+            stopped.state.set_accounting(ACCOUNTING)?;
         }
-        Ok(catch_read_error(|| stopped.add_part(&part))??)
+        Ok(stopped.add_part(&part)?)
     }
 
     /// Returns false if the blob is damaged and may be skipped.
@@ -157,11 +156,7 @@ impl BackupRestore {
     ///
     /// # Errors
     /// The directory was used before, the keys are from another cluster, or the disk fails.
-    pub fn finish(self, catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
-        catch_read_error(|| self.write_cluster(catalog, manifest))?
-    }
-
-    fn write_cluster(mut self, mut catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
+    pub fn finish(mut self, mut catalog: Catalog, manifest: &BackupManifest) -> anyhow::Result<RestoreReport> {
         let damaged_objects = self.drop_damaged_objects(manifest)?;
         let scope = authority_scope(&catalog, &self.options.authority_names);
         let Self {
@@ -258,20 +253,22 @@ fn hold_work(
     pauses_schedules: bool,
 ) -> io::Result<HeldWork> {
     let mut calls = groups.remove(&StoreGroup::Calls).unwrap_or_default();
-    let restored = calls.state.clone();
     let store = calls_store();
-    let (writes, held) = hold_calls(&restored, &store, catalog);
-    let (run_writes, runs) = hold_runs(&restored);
-    calls.write(&store, writes.chain(run_writes).chain(restart_schedules(&restored, catalog, now_ms)))?;
+    let held = calls.state.clone().read(|restored| {
+        let (writes, held) = hold_calls(restored, &store, catalog);
+        let (run_writes, runs) = hold_runs(restored);
+        let writes = writes.chain(run_writes).chain(restart_schedules(restored, catalog, now_ms));
+        calls.write(&store, writes).map(|()| HeldWork { runs, ..held })
+    })??;
     if pauses_schedules {
-        calls.write(&store, pause_schedules(&calls.state))?;
+        calls.write(&store, calls.state.read(pause_schedules)?)?;
     }
 
     calls.charge(ACCOUNTING)?;
     if calls.state.key_count() > 0 {
         groups.insert(StoreGroup::Calls, calls);
     }
-    Ok(HeldWork { runs, ..held })
+    Ok(held)
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ pub fn encode_key_space(format: ClusterVersion, state: &KeySpace) -> Vec<u8> {
     if !state.is_on_disk() {
         // Usually enough, since it includes an overhead for each entry.
         bytes.reserve(usize::try_from(state.stored_bytes(None)).unwrap_or_default());
-        append_entries(&mut bytes, state.entries());
+        state.read(|reader| append_entries(&mut bytes, reader.entries())).expect("the entries are in memory");
     }
 
     let mut part = internal::KeySpaceSnapshot::default();
@@ -152,7 +152,7 @@ pub fn decode_key_space(bytes: &[u8]) -> Result<KeySpace, FormatError> {
         if state.is_on_disk() {
             return Err(invalid(SNAPSHOT, "entries"));
         }
-        state.insert(&store, &key, entry);
+        state.insert(&store, &key, entry).map_err(|_| invalid(SNAPSHOT, "entries"))?;
     }
     Ok(state)
 }
@@ -221,7 +221,7 @@ mod tests {
         let mut state = KeySpace::default();
         for (at_ms, expires_ms) in [(1, None), (2, Some(90))] {
             let change = Change::Set { value: "x".into(), expires_ms };
-            state.apply(&proposal(at_ms, vec![Write::new(format!("key-{at_ms}").parse().unwrap(), change)]));
+            state.apply(&proposal(at_ms, vec![Write::new(format!("key-{at_ms}").parse().unwrap(), change)])).unwrap();
         }
         let bytes = encode_key_space(ClusterVersion::FIRST, &state);
         let whole: internal::KeySpaceSnapshot = decode_stored(SNAPSHOT, &bytes).unwrap();

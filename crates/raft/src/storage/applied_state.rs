@@ -8,7 +8,7 @@ use super::{
     error::StorageFault,
 };
 use crate::{
-    StateMachine,
+    ReadError, StateMachine,
     raft_types::{Entry, EntryPayload, LogId, StoredMembership},
     records::ProtobufRecord,
     state_machine::{APPLIED_KEY, MEMBERSHIP_KEY, RowBatch, RowFormat, StateRows},
@@ -34,21 +34,21 @@ pub(crate) struct Transition<S: StateMachine> {
 
 impl<S: StateMachine> AppliedState<S> {
     /// Applies entries to a copy of this state.
-    pub(crate) fn apply(&self, entries: &[Entry<S>]) -> Transition<S> {
+    pub(crate) fn apply(&self, entries: &[Entry<S>]) -> Result<Transition<S>, ReadError> {
         let mut state = self.clone();
-        let outcomes = entries.iter().map(|entry| state.apply_in_place(entry)).collect();
+        let outcomes = entries.iter().map(|entry| state.apply_in_place(entry)).collect::<Result<_, _>>()?;
         let changes = state.changes_since(self);
-        Transition { state, outcomes, changes }
+        Ok(Transition { state, outcomes, changes })
     }
 
     /// Applies an entry, and returns the outcomes of its commands.
-    pub(crate) fn apply_in_place(&mut self, entry: &Entry<S>) -> Vec<S::Outcome> {
+    pub(crate) fn apply_in_place(&mut self, entry: &Entry<S>) -> Result<Vec<S::Outcome>, ReadError> {
         self.applied = Some(entry.log_id);
         match &entry.payload {
-            EntryPayload::Blank => Vec::new(),
+            EntryPayload::Blank => Ok(Vec::new()),
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-                Vec::new()
+                Ok(Vec::new())
             }
             EntryPayload::Normal(commands) => commands.iter().map(|command| self.machine.apply(command)).collect(),
         }

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use onrush_table::catch_read_error;
 use onrush_types::{ClusterVersion, NodeId};
 
 use super::{
@@ -73,14 +72,13 @@ fn apply_whole_log<S: StateMachine>(disk: &Disk, written: &WrittenLog) -> Result
     let next_index = state.applied.map_or(0, |id| id.index + 1);
     disk.rows.scan(Table::Log, &log_chain::row_key(next_index), &mut |key, row| {
         let entry = log_chain::decode_row::<S>(key, row)?.entry;
-        catch_read_error(|| state.apply_in_place(&entry))?;
+        state.apply_in_place(&entry)?;
         Ok(true)
     })?;
 
     // A table opens without being read, and a damaged one must not be preferred to another member's.
     let is_intact = S::table(state.machine.view()).is_none()
-        || catch_read_error(|| state.machine.matches_table())
-            .map_err(|error| StorageFault::damaged(error.to_string()))?;
+        || state.machine.matches_table().map_err(|error| StorageFault::damaged(error.to_string()))?;
     if !is_intact {
         return Err(StorageFault::damaged("the rows of its table do not have their checksum"));
     }
@@ -106,7 +104,7 @@ pub(super) fn reset<S: StateMachine>(
     let membership = StoredMembership::new(Some(id), Membership::new(vec![BTreeSet::from([node.0])], None));
     let state = AppliedState { machine, applied: Some(id), membership };
     // A table that this replaces is deleted at the next start.
-    catch_read_error(|| SnapshotFile::copy_of(&state, disk))??.1.store(disk)?;
+    SnapshotFile::copy_of(&state, disk)?.1.store(disk)?;
 
     let vote = Vote::new(term, node.0);
     let mut changes = state.replace_all();

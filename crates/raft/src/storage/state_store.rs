@@ -10,7 +10,6 @@
 
 use std::{fmt, io, sync::Arc, time::Duration};
 
-use onrush_table::catch_read_error;
 use openraft::{OptionalSend, RaftSnapshotBuilder, storage::RaftStateMachine};
 use tokio::{
     sync::{Mutex, watch},
@@ -29,7 +28,7 @@ use super::{
     table_files::read_pointer,
 };
 use crate::{
-    StateMachine,
+    ReadError, StateMachine,
     raft_types::{Entry, LogId, Snapshot, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig},
 };
 
@@ -41,7 +40,7 @@ const MIN_CONVERSION_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_CONVERSION_BACKOFF: Duration = Duration::from_secs(16);
 
 /// Adds what is not stored to a state.
-type Prepare<S> = Arc<dyn Fn(&mut S) + Send + Sync>;
+type Prepare<S> = Arc<dyn Fn(&mut S) -> Result<(), ReadError> + Send + Sync>;
 
 /// The threads of a [`StateStore`].
 #[derive(Debug)]
@@ -126,7 +125,7 @@ impl<S: StateMachine> StateStore<S> {
         let mut locked = self.current.state.lock().await;
         let mut state = locked.clone();
         let change = move || {
-            catch_read_error(|| prepare(&mut state.machine))?;
+            prepare(&mut state.machine)?;
             Ok(state)
         };
         let state = self.current.workers.state.run(change).await?;
@@ -160,7 +159,7 @@ impl<S: StateMachine> StateStore<S> {
         let state = locked.clone();
         let disk = self.current.disk.clone();
         let apply = move || {
-            let Transition { state, outcomes, changes } = catch_read_error(|| state.apply(&entries))?;
+            let Transition { state, outcomes, changes } = state.apply(&entries)?;
             if !changes.is_empty() {
                 disk.rows.write(changes, Durability::Ordered)?;
             }
@@ -184,7 +183,7 @@ impl<S: StateMachine> StateStore<S> {
         let prepare = self.prepare.clone();
         let install = move || {
             let mut state = file.decode_received::<S>(&meta)?;
-            catch_read_error(|| prepare.iter().for_each(|prepare| prepare(&mut state.machine)))?;
+            prepare.iter().try_for_each(|prepare| prepare(&mut state.machine))?;
             snapshot.store(&disk, &meta, &file)?;
             disk.rows.write(state.replace_all(), Durability::Synced)?;
             Ok(state)

@@ -71,7 +71,7 @@ impl Model {
     }
 
     fn view(&self) -> RunsView<'_> {
-        RunsView::new(&self.state, NOW)
+        RunsView::new(self.state.reader(), NOW)
     }
 
     fn stored(&self) -> StoredRun {
@@ -81,7 +81,7 @@ impl Model {
     /// The state after a batch; `None` if a condition does not hold.
     fn after(&self, writes: Vec<Write>) -> Option<Self> {
         let mut after = self.clone();
-        match after.state.apply(&Proposal { store: calls_store(), ..proposal(NOW, writes) }) {
+        match after.state.apply(&Proposal { store: calls_store(), ..proposal(NOW, writes) }).unwrap() {
             Outcome::Written(_) => Some(after),
             Outcome::Conflict(_) => None,
             Outcome::Refused { message, .. } => panic!("{message}"),
@@ -249,7 +249,7 @@ fn a_run_that_is_too_old_fails_and_its_calls_are_known() {
     let rules = rules();
     let model = Model::start(&rules, "[\"list\"]");
     let late = NOW + rules.max_time_ms();
-    let view = RunsView::new(&model.state, late);
+    let view = RunsView::new(model.state.reader(), late);
     assert_eq!(view.due_rows(9).len(), 1, "the leader looks at the run in time");
     let stored = model.stored();
     let NextAction::Fail(failure) = next_action(&view, &stored).unwrap() else { panic!() };

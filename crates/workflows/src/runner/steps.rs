@@ -20,7 +20,7 @@ use crate::{
     merge::merge_signal,
     metrics,
     reconcile::{NextAction, next_action},
-    rows::{DueRow, RunsView, data_key, delete, due_key, input_prefix, run_prefix, set, state_key},
+    rows::{DueRow, RunsState, data_key, delete, due_key, input_prefix, run_prefix, set, state_key},
     run::{Run, RunState, StepFailure, StepPhase, StoredRun},
     step_data::StepData,
 };
@@ -35,38 +35,38 @@ impl Workflows {
     /// Performs the run's next action, and deletes the due rows that triggered it.
     pub(super) async fn reconcile(
         &self,
-        view: &RunsView<'_>,
+        runs: RunsState<'_>,
         id: InvocationId,
         due: &[DueRow],
         clock_step: Option<ClockStep>,
     ) -> Result<(), StoreError> {
         // A missing run has expired.
-        if let Some(mut stored) = view.run(id)? {
+        if let Some(mut stored) = runs.read(|view| view.run(id))?? {
             if clock_step.is_some() {
-                let mut change = RunChange::new(&self.parts.rules, stored.clone(), view.now_ms);
+                let mut change = RunChange::new(&self.parts.rules, stored.clone(), runs.now_ms);
                 if change.discount_clock_step(clock_step) {
                     return self.write(change.into_writes()).await.map(drop);
                 }
             }
 
             // A wrong clock has set the wait, and a reminder row by the current clock replaces it.
-            let is_in_future = stored.run.wait().and_then(|wait| corrected_end_ms(wait, view.now_ms, None)).is_some();
+            let is_in_future = stored.run.wait().and_then(|wait| corrected_end_ms(wait, runs.now_ms, None)).is_some();
             if is_in_future && due.iter().any(DueRow::is_timed) {
-                stored.run.phase = StepPhase::Waiting { until_ms: view.now_ms };
+                stored.run.phase = StepPhase::Waiting { until_ms: runs.now_ms };
             }
 
-            match next_action(view, &stored)? {
-                NextAction::Nothing => self.retain_input(view, stored).await?,
+            match runs.read(|view| next_action(view, &stored))?? {
+                NextAction::Nothing => self.retain_input(runs, stored).await?,
                 NextAction::CleanUp => {
                     self.clean_up(&stored).await?;
                     if due.iter().any(DueRow::is_end) {
-                        self.retain_failed_input(view, &stored).await?;
+                        self.retain_failed_input(runs, &stored).await?;
                         self.report_end(&stored);
                     }
                 }
                 NextAction::AcceptCalls { input, succeeded } => self.accept_calls(stored, input, &succeeded).await?,
                 NextAction::Complete(output) => {
-                    let waiting_input = stored.run.wait().and_then(|_| view.data(stored.id).ok());
+                    let waiting_input = runs.read(|view| stored.run.wait().and_then(|_| view.data(stored.id).ok()))?;
                     self.complete(stored, waiting_input.as_ref(), output).await?;
                 }
                 NextAction::Merge { input, signal, into } => self.merge(stored, &input, &signal, &into).await?,
@@ -99,13 +99,13 @@ impl Workflows {
 
     /// Stores the large input of a waiting step again, for as long as the run may take. As the response of a call it
     /// would expire after `keep-results`.
-    async fn retain_input(&self, view: &RunsView<'_>, stored: StoredRun) -> Result<(), StoreError> {
+    async fn retain_input(&self, runs: RunsState<'_>, stored: StoredRun) -> Result<(), StoreError> {
         let run = &stored.run;
         let rules = &self.parts.rules;
         if run.wait().is_none() || rules.allowed_ms(&run.steps) == rules.max_time_ms() {
             return Ok(());
         }
-        let input = view.data(stored.id)?;
+        let input = runs.read(|view| view.data(stored.id))??;
         if !matches!(input.body, StoredBody::Object(_)) {
             return Ok(());
         }
@@ -121,11 +121,12 @@ impl Workflows {
 
     /// Stores the large input of a failed step again, for as long as the run can be resumed and then take. Bodies are
     /// found by their digests, so the run's rows stay as they are.
-    async fn retain_failed_input(&self, view: &RunsView<'_>, stored: &StoredRun) -> Result<(), StoreError> {
+    async fn retain_failed_input(&self, runs: RunsState<'_>, stored: &StoredRun) -> Result<(), StoreError> {
         if stored.run.state != RunState::Failed {
             return Ok(());
         }
-        let input = view.data(stored.id).ok().filter(|input| matches!(input.body, StoredBody::Object(_)));
+        let input = runs.read(|view| view.data(stored.id).ok())?;
+        let input = input.filter(|input| matches!(input.body, StoredBody::Object(_)));
         let Some(input) = input else { return Ok(()) };
 
         let rules = &self.parts.rules;

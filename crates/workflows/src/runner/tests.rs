@@ -236,7 +236,7 @@ async fn a_restored_run_takes_signals_and_starts_no_step_before_its_release() {
     sleep(Duration::from_secs(10)).await;
     // Twice, as for a backup of a restored cluster.
     for _ in 0..2 {
-        let (writes, runs) = crate::hold_runs(&bench.keys.state());
+        let (writes, runs) = crate::hold_runs(bench.keys.state().reader());
         assert_eq!(runs, 2);
         bench.workflows.write(writes).await.unwrap();
     }

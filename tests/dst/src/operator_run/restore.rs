@@ -49,7 +49,7 @@ fn install_backup(machine: &SimulatedMachine, backup: &Backup, calls: &KeySpace)
     let mut catalog = Catalog::clone(&backup.catalog);
     let store = calls_store();
     let mut held = StoppedGroup::in_memory(calls.clone());
-    held.write(&store, hold_calls(calls, &store, &catalog).0.chain(hold_runs(calls).0))?;
+    held.write(&store, hold_calls(calls.reader(), &store, &catalog).0.chain(hold_runs(calls.reader()).0))?;
     held.charge(ACCOUNTING)?;
 
     let disk = simulated_disk(&machine.disk, machine.write_latency());
@@ -128,7 +128,7 @@ impl OperatorRun {
     /// The old cluster went on after the backup, and the new one does not know what it did.
     fn forget_attempts_after(&self, calls: &KeySpace) {
         let range = KeyRange { prefix: "c/".to_owned(), after: None, limit: 0 };
-        for (key, _) in calls.list(&calls_store(), &range, 0).entries {
+        for (key, _) in calls.reader().list(&calls_store(), &range, 0).entries {
             if let Some(id) = key.as_str().strip_prefix("c/").and_then(|id| id.parse().ok()) {
                 self.cluster.call_ledger().forget_attempts(id);
             }

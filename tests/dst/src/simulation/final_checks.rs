@@ -52,7 +52,7 @@ pub(crate) fn describe_oldest_calls(cluster: &SimulatedCluster) -> String {
     let replica = cluster.machines.iter().find_map(|machine| machine.replica(StoreGroup::Calls));
     let Some((_, replica)) = replica else { return String::new() };
     let range = KeyRange { prefix: "c/".to_owned(), after: None, limit: 3 };
-    let calls = replica.keys.list(&calls_store(), &range, 0).entries;
+    let calls = replica.keys.reader().list(&calls_store(), &range, 0).entries;
     let lines = calls.iter().map(|(key, entry)| format!("{key}: {:?}", CallRecord::decode(&entry.value)));
     lines.collect::<Vec<_>>().join("\n")
 }

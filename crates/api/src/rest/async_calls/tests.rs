@@ -54,7 +54,7 @@ async fn restored_calls_are_counted_and_released_with_an_audit_line() {
     let location = accepted.headers()["location"].to_str().unwrap().to_owned();
     let state = bench.call_rows.state();
     let store = onrush_async_calls::calls_store();
-    let writes = onrush_async_calls::hold_calls(&state, &store, &Catalog::default()).0.collect();
+    let writes = onrush_async_calls::hold_calls(state.reader(), &store, &Catalog::default()).0.collect();
     bench.call_rows.write(&onrush_async_calls::calls_store(), writes).await.unwrap();
     let _nodes = run_calls(&bench);
 

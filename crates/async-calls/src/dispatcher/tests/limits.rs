@@ -149,7 +149,7 @@ async fn the_backlog_is_counted_per_key_and_leaves_no_rows() {
     let _leader = cluster.lead_as(1);
     sleep(20 * SECOND).await;
     let state = cluster.bench.keys.state();
-    let view = CallsView { state: &state, store: &queue.store, now_ms: 0 };
+    let view = CallsView { state: state.reader(), store: &queue.store, now_ms: 0 };
     assert_eq!(view.entries("u/").chain(view.entries("w/")).count(), 0);
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_catalog::{CatalogStore as _, Command, Proposal, fake::FakeStore};
-use onrush_kv::{Consistency, KeyValueStore as _, fake::FakeKeyValueStore};
+use onrush_kv::{Consistency, KeySpace, KeyValueStore as _, fake::FakeKeyValueStore};
 use onrush_types::{ArtifactRef, Code, Digest, FunctionName, FunctionSpec, Label, RequestId, RuntimeKind, TriggerSpec};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -149,7 +149,7 @@ async fn a_removed_schedule_ends_and_leaves_nothing_behind() {
     assert_eq!(bench.ticks().await, [10, 20]);
     let store = crate::calls_store();
     let state = bench.keys.state();
-    let view = CallsView { state: &state, store: &store, now_ms: 0 };
+    let view = CallsView { state: state.reader(), store: &store, now_ms: 0 };
     assert_eq!(view.entries(&schedule_prefix(None)).count(), 0);
 }
 

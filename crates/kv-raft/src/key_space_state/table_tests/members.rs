@@ -105,7 +105,7 @@ async fn a_slow_member_catches_up_under_writes_with_one_snapshot() {
     }
 
     assert!(slow.group.wait_until_applied(leader.group.applied_index(), Instant::now() + TIMEOUT).await);
-    assert!(slow.state() == leader.state() && slow.state().matches_checksum());
+    assert!(slow.state() == leader.state() && slow.state().reader().matches_checksum());
     assert_eq!(slow.disk.counters().installs, 1);
     assert!(was_far_behind && !slow.group.is_far_behind());
 }
@@ -172,7 +172,7 @@ async fn a_failed_read_stops_the_replica_and_changes_nothing() {
         if is_write {
             assert!(leader.group.propose(vec![create], Instant::now() + TIMEOUT).await.is_err());
         } else {
-            assert!(catch_read_error(|| before.get(&create.store, &create.writes[0].key, 0)).is_err());
+            assert!(before.read(|reader| reader.get(&create.store, &create.writes[0].key, 0)).is_err());
         }
         assert_eq!(leader.state().revision, before.revision);
         let error = timeout(TIMEOUT, leader.running).await.unwrap().unwrap().unwrap_err();
