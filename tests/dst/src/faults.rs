@@ -2,6 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
+use onrush_catalog_raft::memory_disk::SpaceShortage;
 use rand::{RngExt as _, rngs::SmallRng, seq::SliceRandom as _};
 use turmoil::Sim;
 
@@ -31,6 +32,8 @@ pub(crate) enum InjectedFault {
     DuplicatedMessages,
     /// The disk accepts this many more writes and then fails.
     FailingDisk { machine: usize, remaining_writes: u64 },
+    /// The disk is full for a moment, or until the fault ends. Nothing is lost, and no one helps the node.
+    FullDisk { machine: usize, shortage: SpaceShortage },
     /// Each write takes up to this many milliseconds.
     SlowDisk { machine: usize, max_write_ms: u64 },
     /// The node is down for long enough to need a snapshot, and its disk fails right after writing it.
@@ -50,6 +53,7 @@ impl InjectedFault {
             Self::SlowNetwork(_) => "slow networks",
             Self::DuplicatedMessages => "duplicated messages",
             Self::FailingDisk { .. } => "failing disks",
+            Self::FullDisk { .. } => "full disks",
             Self::SlowDisk { .. } => "slow disks",
             Self::InterruptedSnapshot(_) => "interrupted snapshots",
             Self::ClockJump { .. } => "clock jumps",
@@ -60,7 +64,7 @@ impl InjectedFault {
     pub(crate) fn draw(random: &mut SmallRng, count: usize, leader: Option<usize>) -> Self {
         let hit_leader = leader.filter(|_| random.random_bool(0.5));
         let machine = hit_leader.unwrap_or_else(|| random.random_range(0..count));
-        match random.random_range(0..20) {
+        match random.random_range(0..25) {
             0..=3 => Self::PowerCut(vec![machine]),
             4 => Self::PowerCut((0..count).collect()),
             5 => {
@@ -83,15 +87,25 @@ impl InjectedFault {
             14 | 15 => Self::FailingDisk { machine, remaining_writes: random.random_range(0..40) },
             16 => Self::SlowDisk { machine, max_write_ms: random.random_range(20..1_500) },
             17 | 18 => Self::InterruptedSnapshot(machine),
+            19..=23 => Self::draw_full_disk(random, machine),
             _ => Self::ClockJump { machine, offset_ms: random.random_range(-3_600_000..3_600_000) },
         }
     }
 
-    /// Draws a crash or a partition among these machines, of which `machine` is affected in any case.
+    /// Nearly all writes are the log's, so two in three spare it, to hit snapshots and tables.
+    fn draw_full_disk(random: &mut SmallRng, machine: usize) -> Self {
+        let spares_log = random.random_ratio(2, 3);
+        let writes_before = random.random_range(0..if spares_log { 3 } else { 40 });
+        let failures = if random.random_bool(0.5) { random.random_range(1..=3) } else { u64::MAX };
+        Self::FullDisk { machine, shortage: SpaceShortage { writes_before, failures, spares_log } }
+    }
+
+    /// Draws a crash, a partition or a full disk among these machines, of which `machine` is affected in any case.
     pub(crate) fn draw_accident(random: &mut SmallRng, machines: &[usize], machine: usize) -> Self {
         let position = machines.iter().position(|other| *other == machine).unwrap_or_default();
-        match random.random_range(0..10) {
+        match random.random_range(0..13) {
             0 => Self::PowerCut(machines.to_vec()),
+            10..=12 => Self::draw_full_disk(random, machine),
             1..=5 if machines.len() > 1 => {
                 let links = draw_links(random, machines.len(), position);
                 let links = links.into_iter().map(|(from, to)| (machines[from], machines[to])).collect();
@@ -124,6 +138,7 @@ impl InjectedFault {
             Self::FailingDisk { machine, remaining_writes } => {
                 cluster.machines[*machine].disk.fail_after(Some(*remaining_writes));
             }
+            Self::FullDisk { machine, shortage } => cluster.machines[*machine].disk.set_shortage(Some(*shortage)),
             Self::SlowDisk { machine, max_write_ms } => {
                 cluster.machines[*machine].max_write_ms.store(*max_write_ms, Ordering::Relaxed);
             }
@@ -157,6 +172,7 @@ impl InjectedFault {
                 cut_power(sim, cluster, *machine);
                 cluster.machines[*machine].disk.fail_after(None);
             }
+            Self::FullDisk { machine, .. } => cluster.machines[*machine].disk.set_shortage(None),
             Self::SlowDisk { machine, .. } => {
                 cluster.machines[*machine].max_write_ms.store(0, Ordering::Relaxed);
             }

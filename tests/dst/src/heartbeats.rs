@@ -24,8 +24,8 @@ struct Heartbeat {
 
 impl Heartbeat {
     fn encode(sender: &NodeInfo, sequence: u64) -> String {
-        let NodeInfo { id, name, generation, alive, draining, ready, levels, roles, .. } = sender;
-        format!("{id} {name} {generation} {alive} {draining} {ready} {levels} {roles} {sequence}")
+        let NodeInfo { id, name, generation, alive, draining, ready, levels, roles, disk_full, .. } = sender;
+        format!("{id} {name} {generation} {alive} {draining} {ready} {levels} {roles} {disk_full} {sequence}")
     }
 
     /// All nodes are alike otherwise, so the rest is copied from this node.
@@ -40,6 +40,7 @@ impl Heartbeat {
             ready: words.next()?.parse().ok()?,
             levels: words.next()?.parse().ok()?,
             roles: words.next()?.parse().ok()?,
+            disk_full: words.next()?.parse().ok()?,
             ..own_info.clone()
         };
         sender.addresses.peer = from;

@@ -18,6 +18,7 @@ mod expiry_ledger; // keys with a ttl and locks, seen from outside
 mod fake_worker; // a worker without functions
 mod faults; // faults, drawn from the seed
 mod flood; // a namespace that floods
+mod full_disk; // what a node does while its disk is full
 mod heartbeats; // failure detection, instead of gossip
 mod invariants; // what must hold after each step
 mod machine_disk; // the disk of a machine

@@ -1,6 +1,6 @@
 //! The disk of a machine. It has the log of the catalog and those of the key-value stores.
 
-use onrush_catalog_raft::memory_disk::{DiskCounters, MemoryDisk};
+use onrush_catalog_raft::memory_disk::{DiskCounters, MemoryDisk, RefusedWrites, SpaceShortage};
 
 /// All parts share every fault. Clones share the content.
 #[derive(Clone, Default)]
@@ -39,8 +39,29 @@ impl MachineDisk {
         self.parts().into_iter().for_each(MemoryDisk::fail_after_snapshot);
     }
 
+    /// Lets each part be full for a time; `None` ends that.
+    pub(crate) fn set_shortage(&self, shortage: Option<SpaceShortage>) {
+        self.parts().into_iter().for_each(|part| part.set_shortage(shortage));
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.parts().into_iter().any(MemoryDisk::is_full)
+    }
+
+    /// The sum of one kind of the writes that have found the disk full.
+    pub(crate) fn refused_writes(&self, kind: fn(RefusedWrites) -> u64) -> u64 {
+        self.parts().into_iter().map(|part| kind(part.refused_writes())).sum()
+    }
+
+    /// Refuses new tables of more bytes than this, while all other writes succeed.
+    pub(crate) fn set_space_for_tables(&self, bytes: Option<u64>) {
+        self.parts().into_iter().for_each(|part| part.set_space_for_tables(bytes));
+    }
+
     /// Replaces the disk by an empty one.
     pub(crate) fn replace(&self) {
+        self.set_shortage(None);
+        self.set_space_for_tables(None);
         self.parts().into_iter().for_each(MemoryDisk::replace);
     }
 

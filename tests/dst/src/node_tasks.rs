@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clients,
+    full_disk::fail_once_there_is_space,
     heartbeats::HEARTBEAT_INTERVAL,
     run_kind::RunKind,
     running_node::{NodeRequest, RunningNode},
@@ -28,8 +29,15 @@ pub(crate) async fn run(node: &Arc<RunningNode>, requests: mpsc::Receiver<NodeRe
         stop_consensus.cancel();
         anyhow::Ok(())
     };
-    let consensus = async { Ok(Arc::clone(&node.consensus).run(stop_consensus.clone()).await?) };
-    let stores = async { Ok(Arc::clone(&node.stores).run(stop_consensus.clone()).await?) };
+    let disk = &node.cluster.machines[node.machine].disk;
+    let consensus = async {
+        let ended = Arc::clone(&node.consensus).run(stop_consensus.clone()).await;
+        fail_once_there_is_space(disk, ended.map_err(Into::into)).await
+    };
+    let stores = async {
+        let ended = Arc::clone(&node.stores).run(stop_consensus.clone()).await;
+        fail_once_there_is_space(disk, ended.map_err(Into::into)).await
+    };
     tokio::try_join!(Box::pin(work), Box::pin(consensus), Box::pin(stores))?;
 
     node.consensus.shutdown().await;

@@ -1,12 +1,13 @@
 //! A run with an operator: commands follow each other immediately, on 1 to 12 machines, while clients work, clocks go
-//! wrong, a namespace floods, and some crashes and partitions happen.
+//! wrong, a namespace floods, and a voter cannot catch up, and some crashes, partitions and full disks happen.
 
-mod accidents; // crashes and partitions during commands
+mod accidents; // crashes, partitions and full disks during commands
 mod bursts; // ephemeral workers come and vanish
 mod clock_steps; // wrong clocks, and what the cluster promises meanwhile
 mod commands; // what the operator does, drawn from the seed
 mod departures; // drains, stops and removals
 mod execution; // joins, and the dispatch of all commands
+mod lagging_voter; // a voter that cannot catch up
 mod machines; // starts and stops of processes
 mod membership; // what must hold for the voters of all groups
 mod requests; // requests to the nodes
@@ -22,6 +23,7 @@ use turmoil::Sim;
 
 use self::{
     accidents::Accidents,
+    lagging_voter::LaggingVoter,
     machines::{MachineState, ProcessExits},
     membership::MembershipChecker,
     requests::OperatorRequest,
@@ -54,6 +56,7 @@ struct RunPlan {
     has_wrong_majority: bool,
     has_flood: bool,
     has_restore: bool,
+    has_lagging_voter: bool,
 }
 
 impl RunPlan {
@@ -68,6 +71,7 @@ impl RunPlan {
             has_wrong_majority: random.random_bool(0.4),
             has_flood: random.random_bool(0.3),
             has_restore: seed % 4 == 3,
+            has_lagging_voter: random.random_bool(0.5),
         }
     }
 
@@ -91,6 +95,7 @@ struct OperatorRun {
     /// The machines whose node is being removed.
     removing: BTreeSet<usize>,
     accidents: Accidents,
+    lagging_voter: Option<LaggingVoter>,
     flood: Option<OperatorRequest>,
     has_newest_version: bool,
     /// Since when the nodes have been able to learn the true time, after most clocks were wrong.
@@ -123,6 +128,7 @@ pub(crate) fn run(seed: u64, nodes: Option<usize>, keep_trace: bool, dir: &Path)
         joined: BTreeSet::new(),
         removing: BTreeSet::new(),
         accidents: Accidents::default(),
+        lagging_voter: None,
         flood: None,
         has_newest_version: !plan.starts_at_previous_version,
         clocks_right_since: None,
@@ -189,6 +195,7 @@ impl OperatorRun {
         self.sim.step().map_err(|error| anyhow::anyhow!("{error}"))?;
         self.supervise_processes()?;
         self.update_accident()?;
+        self.update_lagging_voter();
         self.poll_flood();
         self.update_time_guarantees();
         self.invariants.check(&self.cluster)?;

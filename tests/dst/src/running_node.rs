@@ -121,10 +121,7 @@ impl RunningNode {
     }
 
     fn has_leadership_to_hand_over(&self) -> bool {
-        let view = self.view.borrow();
-        let can_take_over = |node: &NodeId| view.get(*node).is_some_and(|info| info.alive && !info.draining);
-        let mut led = self.replica_reports().into_iter().filter(|replica| replica.leader == Some(self.id()));
-        led.any(|replica| replica.voters.iter().flatten().any(can_take_over))
+        self.stores.has_leadership_to_hand_over(self.consensus.report())
     }
 
     /// Waits for the calls that run here, and for the attempts that this node has sent.

@@ -42,6 +42,8 @@ pub(crate) struct SimulatedMachine {
     pub(crate) disk: MachineDisk,
     /// The longest that a write may take, in milliseconds; 0 for a normal disk.
     pub(crate) max_write_ms: Arc<AtomicU64>,
+    /// The writes of the stores wait until this time of the run.
+    pub(crate) stores_hang_until: Arc<Mutex<Duration>>,
     /// Holds the node's identity, in a few files that are synced with every write.
     pub(crate) dir: PathBuf,
     /// The next node starts with an empty disk and an empty directory.
@@ -71,6 +73,7 @@ impl SimulatedMachine {
             name: name.to_owned(),
             disk: MachineDisk::default(),
             max_write_ms: Arc::default(),
+            stores_hang_until: Arc::default(),
             dir,
             needs_wipe: AtomicBool::new(false),
             is_ephemeral: AtomicBool::new(false),
@@ -122,14 +125,14 @@ impl SimulatedMachine {
     /// is a millisecond.
     pub(crate) fn write_latency(&self) -> WriteDelay {
         let max_write_ms = Arc::clone(&self.max_write_ms);
-        WriteDelay::new(move || {
-            let max_ms = match max_write_ms.load(Ordering::Relaxed) {
-                0 if rand::rng().random_bool(0.8) => 0,
-                0 => 2,
-                max_ms => max_ms,
-            };
-            Duration::from_millis(rand::rng().random_range(0..=max_ms))
-        })
+        WriteDelay::new(move || draw_write_time(&max_write_ms))
+    }
+
+    /// The same for the stores, which may hang.
+    pub(crate) fn store_write_latency(&self) -> WriteDelay {
+        let max_write_ms = Arc::clone(&self.max_write_ms);
+        let hang_until = Arc::clone(&self.stores_hang_until);
+        WriteDelay::new(move || draw_write_time(&max_write_ms) + hang_until.lock().saturating_sub(elapsed()))
     }
 
     /// Takes the latest snapshot, if it is of the node that runs now.
@@ -154,6 +157,15 @@ impl SimulatedMachine {
         self.wipe()?;
         snapshot.copy_to(&self.disk, &self.dir)
     }
+}
+
+fn draw_write_time(max_write_ms: &AtomicU64) -> Duration {
+    let max_ms = match max_write_ms.load(Ordering::Relaxed) {
+        0 if rand::rng().random_bool(0.8) => 0,
+        0 => 2,
+        max_ms => max_ms,
+    };
+    Duration::from_millis(rand::rng().random_range(0..=max_ms))
 }
 
 /// What the client of a call learned.

@@ -17,7 +17,7 @@ use onrush_catalog::{Catalog, CatalogStore};
 use onrush_catalog_raft::{
     BootstrapError, BootstrapOptions, CatalogStorage, Config, Consensus, ConsensusDependencies, DataDir, Handshakes,
     IdentityClaim, JoinContext, NodeIdentity, NodeRegistration, RunError, find_identity, join_service, member_service,
-    memory_disk::{self, WriteDelay},
+    memory_disk::{self, RefusedWrites, WriteDelay},
     prove_identity,
 };
 use onrush_clock::{ClockSync, ClusterClock, HelloTimeSource, record_rewinds};
@@ -44,6 +44,7 @@ use tonic::service::Routes;
 use crate::{
     duplicate_delivery,
     fake_worker::{FakeWorker, SLOTS},
+    full_disk::{DiskWasFull, announce_space, fail_once_there_is_space},
     heartbeats,
     machine_disk::MachineDisk,
     node_tasks,
@@ -160,6 +161,18 @@ pub(crate) async fn join_cluster(
 
 /// Runs the node of a machine until it is stopped or a component ends. On a crash, the simulation drops this future.
 pub(crate) async fn run_node(index: usize, cluster: Arc<SimulatedCluster>) -> anyhow::Result<()> {
+    let disk = cluster.machines[index].disk.clone();
+    let refused_before = disk.refused_writes(RefusedWrites::total);
+    let result = Box::pin(join_and_serve(index, Arc::clone(&cluster))).await;
+    if result.is_ok() || disk.refused_writes(RefusedWrites::total) == refused_before {
+        return result;
+    }
+    cluster.count_event("exits after a full disk");
+    // A start on a full disk fails. This stands for the service manager's further attempts.
+    fail_once_there_is_space(&disk, result.map_err(|error| error.context(DiskWasFull))).await
+}
+
+async fn join_and_serve(index: usize, cluster: Arc<SimulatedCluster>) -> anyhow::Result<()> {
     let machine = &cluster.machines[index];
     let JoinedNode { dir, identity, me, storage, stored_groups, introduction, handshakes, routes, network, clock } =
         join_cluster(&NodeResources::of(machine), &cluster).await?;
@@ -219,6 +232,7 @@ pub(crate) async fn run_node(index: usize, cluster: Arc<SimulatedCluster>) -> an
     tokio::select! {
         result = node_tasks::run(&node, received_requests) => result,
         result = heartbeats => Ok(result?),
+        never = announce_space(&node, &machine.disk) => match never {},
         never = sync.run() => match never {},
         never = record_rewinds(node.clock.clone(), node.consensus.clone()) => match never {},
     }

@@ -28,7 +28,7 @@ pub(crate) fn simulated_disk(disk: &MachineDisk, write_delay: WriteDelay) -> Sim
 
 /// Opens the groups on the machine's disk.
 pub(crate) fn open_groups(resources: &NodeResources<'_>) -> Result<StoredGroups, HostError> {
-    StoredGroups::open_simulated(simulated_disk(resources.disk, resources.write_latency.clone()))
+    StoredGroups::open_simulated(simulated_disk(resources.disk, resources.machine.store_write_latency()))
 }
 
 /// What the stores need from the rest of the node.

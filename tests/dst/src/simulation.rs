@@ -23,6 +23,7 @@ use crate::{
     clients::REGISTERS,
     coverage::Coverage,
     faults::{InjectedFault, MAX_MESSAGE_LATENCY},
+    full_disk::SPACE_CHECK_INTERVAL,
     invariants::{self, InvariantChecker},
     operator::{self, OperatorAction},
     operator_run,
@@ -206,6 +207,9 @@ impl Simulation {
         fault.heal(&mut self.sim, &self.cluster);
         self.cluster.has_fault.store(false, Ordering::Relaxed);
         self.log_event("the fault is healed");
+        if matches!(fault, InjectedFault::FullDisk { .. }) {
+            self.advance(SPACE_CHECK_INTERVAL * 2)?;
+        }
         self.start_stopped()
     }
 

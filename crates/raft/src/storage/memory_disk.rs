@@ -3,6 +3,7 @@
 //!
 //! It distinguishes synced from ordered writes, so that power cuts can be simulated.
 
+mod shortage;
 mod tables;
 
 use std::{collections::BTreeMap, io, mem, sync::Arc};
@@ -12,7 +13,8 @@ use onrush_table::fake::FakeRows;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::tables::MemoryTables;
+pub use self::shortage::{RefusedWrites, SpaceShortage};
+use self::{shortage::WriteTarget, tables::MemoryTables};
 pub use super::io_worker::WriteDelay;
 use super::{
     Storage, StorageConfig, StorageFault, StorageOpenError,
@@ -54,6 +56,8 @@ struct DiskContent {
     /// The number of writes that still succeed; `None` means all.
     writes_left: Option<u64>,
     space_for_tables: Option<u64>,
+    shortage: Option<SpaceShortage>,
+    refused: RefusedWrites,
     /// The next snapshot is the last write that succeeds.
     fails_after_snapshot: bool,
     counters: DiskCounters,
@@ -73,7 +77,10 @@ struct DiskImage {
 }
 
 impl DiskContent {
-    fn begin_write(&mut self) -> io::Result<()> {
+    fn begin_write(&mut self, target: WriteTarget) -> io::Result<()> {
+        if let Some(shortage) = &mut self.shortage {
+            shortage.begin_write(target).inspect_err(|_| self.refused.count(target))?;
+        }
         match &mut self.writes_left {
             Some(0) => return Err(io::Error::other("this disk was told to fail")),
             Some(left) => *left -= 1,
@@ -155,6 +162,21 @@ impl MemoryDisk {
         self.0.lock().fails_after_snapshot = true;
     }
 
+    /// Lets the disk be full for a time; `None` ends that.
+    pub fn set_shortage(&self, shortage: Option<SpaceShortage>) {
+        self.0.lock().shortage = shortage;
+    }
+
+    /// Whether a shortage has begun and not ended.
+    pub fn is_full(&self) -> bool {
+        self.0.lock().shortage.is_some_and(SpaceShortage::is_active)
+    }
+
+    /// The writes that shortages have refused so far.
+    pub fn refused_writes(&self) -> RefusedWrites {
+        self.0.lock().refused
+    }
+
     /// Refuses new tables of more bytes than this.
     pub fn set_space_for_tables(&self, bytes: Option<u64>) {
         self.0.lock().space_for_tables = bytes;
@@ -175,17 +197,18 @@ impl MemoryDisk {
         Disk { rows: Arc::new(self.clone()), files: Arc::new(self.clone()), tables: Arc::new(tables) }
     }
 
-    /// Replaces the disk by an empty one.
+    /// Replaces the disk by an empty one, which lacks space if this one does.
     pub fn replace(&self) {
         let mut content = self.0.lock();
-        *content = DiskContent { counters: content.counters, ..DiskContent::default() };
+        let DiskContent { counters, refused, shortage, space_for_tables, .. } = *content;
+        *content = DiskContent { counters, refused, shortage, space_for_tables, ..DiskContent::default() };
     }
 
     /// Replaces the content by that of another disk.
     pub fn set_to(&self, other: &Self) {
         let other = other.0.lock().clone();
         let mut content = self.0.lock();
-        *content = DiskContent { counters: content.counters, ..other };
+        *content = DiskContent { counters: content.counters, refused: content.refused, ..other };
     }
 
     /// The events counted so far.
@@ -292,7 +315,7 @@ impl RowStore for MemoryDisk {
 
     fn write(&self, changes: Vec<RowChange>, durability: Durability) -> io::Result<()> {
         let mut content = self.0.lock();
-        content.begin_write()?;
+        content.begin_write(WriteTarget::Log)?;
         for change in &changes {
             content.count(change);
             content.current.apply(change.clone());
@@ -316,7 +339,7 @@ impl FileStore for MemoryDisk {
     fn replace_snapshot(&self, snapshot: &Bytes) -> io::Result<()> {
         // A file is synced by itself, whatever was written to the rows.
         let mut content = self.0.lock();
-        content.begin_write()?;
+        content.begin_write(WriteTarget::SnapshotFile)?;
         if mem::take(&mut content.fails_after_snapshot) {
             content.writes_left = Some(0);
         }
@@ -338,7 +361,7 @@ impl FileStore for MemoryDisk {
 
     fn write_watermark(&self, watermark: &Watermark, durability: Durability) -> io::Result<()> {
         let mut content = self.0.lock();
-        content.begin_write()?;
+        content.begin_write(WriteTarget::Log)?;
         content.current.watermark = Some(watermark.clone());
         if durability == Durability::Synced {
             content.synced.watermark = Some(watermark.clone());

@@ -1,4 +1,4 @@
-//! Crashes and partitions, one at a time. They hit at any moment of a command, and end by themselves.
+//! Crashes, partitions and full disks, one at a time. They hit at any moment of a command, and end by themselves.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

@@ -5,7 +5,9 @@ use rand::{
     seq::{IndexedRandom as _, SliceRandom as _},
 };
 
-use super::{MachineState, OperatorRun, bursts::VANISHED_WORKERS, clock_steps::draw_clock_error};
+use super::{
+    MachineState, OperatorRun, bursts::VANISHED_WORKERS, clock_steps::draw_clock_error, lagging_voter::LAGGING_VOTERS,
+};
 
 /// A larger cluster tends to shrink, since each node costs processor time.
 const LARGE_CLUSTER: usize = 6;
@@ -45,6 +47,11 @@ pub(super) enum OperatorCommand {
     Flood {
         delayed_percent: u8,
     },
+    /// Lets a voter fall behind without space for a snapshot, and then tries the departure of another.
+    LagVoter {
+        machine: usize,
+        departure: Box<Self>,
+    },
     /// Takes a backup, destroys all machines, and restores the backup on a new one.
     Restore,
 }
@@ -72,7 +79,7 @@ impl OperatorRun {
         if self.members().len() > LARGE_CLUSTER && self.random.random_bool(0.35) {
             return self.draw_shrinking();
         }
-        if self.random.random_bool(0.4) {
+        if self.random.random_bool(0.55) {
             return self.draw_planned();
         }
         Some(match self.random.random_range(0..36) {
@@ -80,8 +87,8 @@ impl OperatorRun {
             3 => self.draw_join(3, 11)?,
             4 => self.can_lose_new_node().then_some(OperatorCommand::FailingJoin)?,
             5..=7 => {
-                let after = [AfterDrain::StayDrained, AfterDrain::Undrain, AfterDrain::Stop, AfterDrain::PowerOff];
-                OperatorCommand::Drain(self.draw_departing(MachineState::Running)?, *after.choose(&mut self.random)?)
+                let machine = self.draw_departing(MachineState::Running)?;
+                self.draw_drain(machine)?
             }
             8 | 9 => OperatorCommand::Stop(self.draw_departing(MachineState::Running)?),
             10 | 11 => OperatorCommand::Start(self.draw_machine(MachineState::Stopped)?),
@@ -107,15 +114,22 @@ impl OperatorRun {
         let is_flood_due = self.plan.has_flood && is_due("floods");
         let is_restore_due = self.plan.has_restore && is_due("restores");
         let is_burst_due = is_due(VANISHED_WORKERS);
-        match self.random.random_range(0..7) {
+        let is_lag_due = self.plan.has_lagging_voter && is_due(LAGGING_VOTERS);
+        match self.random.random_range(0..13) {
             0 | 1 if is_flood_due => {
                 Some(OperatorCommand::Flood { delayed_percent: *[0, 30, 70].choose(&mut self.random)? })
             }
             2 if is_restore_due => Some(OperatorCommand::Restore),
             3 | 4 if !self.has_had_wrong_majority => self.draw_majority_step(),
             5 | 6 if is_burst_due => self.draw_burst(),
+            7..=12 if is_lag_due => self.draw_lagging_voter(),
             _ => None,
         }
+    }
+
+    pub(super) fn draw_drain(&mut self, machine: usize) -> Option<OperatorCommand> {
+        let after = [AfterDrain::StayDrained, AfterDrain::Undrain, AfterDrain::Stop, AfterDrain::PowerOff];
+        Some(OperatorCommand::Drain(machine, *after.choose(&mut self.random)?))
     }
 
     pub(super) fn draw_burst(&mut self) -> Option<OperatorCommand> {

@@ -138,6 +138,9 @@ impl OperatorRun {
         let Err(why) = decision else { return Ok(true) };
         self.log_event(&format!("refused: {why}"));
         self.cluster.count_event(refusal_event);
+        if why.contains("cannot catch up") {
+            self.cluster.count_event("departures refused for a voter that cannot catch up");
+        }
         ensure!(
             !start.must_succeed || self.accidents.has_effect_since(start.at),
             "a healthy cluster has refused: {why}\n{}",

@@ -42,14 +42,19 @@ impl OperatorRun {
             OperatorCommand::StepClocks { machines, error_ms } => self.step_clocks(machines, *error_ms),
             OperatorCommand::CorrectClocks => self.correct_clocks(),
             OperatorCommand::Flood { delayed_percent } => self.start_flood(*delayed_percent),
+            OperatorCommand::LagVoter { machine, departure } => {
+                self.lag_voter(*machine)?;
+                self.execute(departure)?;
+            }
             OperatorCommand::Restore => self.restore()?,
         }
         Ok(())
     }
 
-    /// Whether all members serve, and none is drained.
+    /// Whether all members serve, and none is drained or lags.
     pub(super) fn is_undisturbed(&self) -> bool {
-        self.serving_nodes().iter().filter(|node| !node.is_draining()).count() == self.members().len()
+        let serving = self.serving_nodes().iter().filter(|node| !node.is_draining()).count();
+        serving == self.members().len() && self.lagging_voter.is_none()
     }
 
     /// Starts nodes on unused machines, and returns the machines.

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use super::{MAX_MACHINES, OperatorRun};
 use crate::{
     faults::cut_power,
+    full_disk::DiskWasFull,
     running_node::RunningNode,
     simulated_node::{is_identity_refused, run_node},
 };
@@ -130,6 +131,7 @@ impl OperatorRun {
         self.power_off(index);
         self.states[index] = MachineState::Unused;
         self.joined.remove(&index);
+        drop(self.lagging_voter.take_if(|voter| voter.machine == index));
 
         let machine = &self.cluster.machines[index];
         machine.seed_nodes.lock().clear();
@@ -140,7 +142,8 @@ impl OperatorRun {
         Ok(machine.wipe()?)
     }
 
-    /// Does what a service manager does after a step. No node may exit unless it was stopped or removed.
+    /// Does what a service manager does after a step. No node may exit unless it was stopped or removed, or its
+    /// disk was full.
     pub(super) fn supervise_processes(&mut self) -> anyhow::Result<()> {
         let exits = mem::take(&mut *self.exits.lock());
         for (index, result) in exits {
@@ -157,6 +160,7 @@ impl OperatorRun {
                         self.cluster.count_event("workers that expired while they ran");
                     }
                     _ if is_removed && self.removing.contains(&index) => self.states[index] = MachineState::Stopped,
+                    _ if !is_removed && error.is::<DiskWasFull>() => self.accidents.record(self.now()),
                     _ => bail!("{} exited: {error:#}", machine.name),
                 }
             }

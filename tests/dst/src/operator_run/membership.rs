@@ -1,5 +1,6 @@
 //! What must hold for the committed voters of every group at all times: the nodes that the operator has stopped or
-//! removed leave it a majority, it shrinks only for a reason, and a healthy voter of the catalog keeps its vote.
+//! removed leave it a majority that has the log, it shrinks only for a reason, and a healthy voter of the catalog keeps
+//! its vote.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -93,8 +94,13 @@ impl OperatorRun {
         // A crashed node counts, because it returns by itself.
         let available = self.machines_in(&[MachineState::Running, MachineState::Stopping]);
         let available: BTreeSet<_> = available.into_iter().map(|machine| self.node_id(machine)).collect();
+        let stuck = self.lagging_voter.as_ref().map(|voter| (self.node_id(voter.machine), &voter.stuck_in));
+        let can_acknowledge = |group: u64| {
+            let is_stuck = |node: &NodeId| stuck.is_some_and(|(id, groups)| id == *node && groups.contains(&group));
+            available.iter().copied().filter(|node| !is_stuck(node)).collect()
+        };
         let checked =
-            self.membership.observe(&self.cluster, now).and_then(|()| self.membership.check_quorums(&available));
+            self.membership.observe(&self.cluster, now).and_then(|()| self.membership.check_quorums(can_acknowledge));
         checked.with_context(|| self.describe_nodes())
     }
 }
@@ -208,13 +214,14 @@ impl MembershipChecker {
         Ok(())
     }
 
-    fn check_quorums(&self, available: &BTreeSet<NodeId>) -> anyhow::Result<()> {
+    fn check_quorums(&self, can_acknowledge: impl Fn(u64) -> BTreeSet<NodeId>) -> anyhow::Result<()> {
         for (id, group) in &self.groups {
+            let available = can_acknowledge(*id);
             for voters in &group.voter_sets {
                 ensure!(
-                    voters.intersection(available).count() * 2 > voters.len(),
+                    voters.intersection(&available).count() * 2 > voters.len(),
                     "commands that succeeded have cost group {id} its quorum: its voters are {voters:?}, and only \
-                     {available:?} run"
+                     {available:?} run and can get its log"
                 );
             }
         }

@@ -41,6 +41,7 @@ impl OperatorRun {
     /// Afterwards all members run with right clocks, and none is drained.
     fn return_to_normal(&mut self) -> anyhow::Result<()> {
         self.correct_clocks();
+        self.wait_for("space for the lagging voter", |run| run.lagging_voter.is_none())?;
         self.start_stopped_nodes()?;
         let drained: Vec<_> =
             self.serving_nodes().iter().filter(|node| node.is_draining()).map(|node| node.machine).collect();

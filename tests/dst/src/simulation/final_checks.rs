@@ -3,6 +3,7 @@
 
 use anyhow::{bail, ensure};
 use onrush_async_calls::{Stored as _, calls_store, record::CallRecord};
+use onrush_catalog_raft::memory_disk::RefusedWrites;
 use onrush_kv::KeyRange;
 use onrush_kv_raft::StoreGroup;
 
@@ -80,4 +81,11 @@ pub(crate) fn count_final_events(cluster: &SimulatedCluster, invariants: &Invari
     coverage.add("log truncations", disk_tallies().map(|tally| tally.truncations).sum());
     coverage.add("tables flushed", disk_tallies().map(|tally| tally.flushes).sum());
     coverage.add("snapshots installed", disk_tallies().map(|tally| tally.installs).sum());
+    let refused = |kind: fn(RefusedWrites) -> u64| -> u64 {
+        cluster.machines.iter().map(|machine| machine.disk.refused_writes(kind)).sum()
+    };
+    coverage.add("no space for the log", refused(|writes| writes.log));
+    coverage.add("no space for a snapshot file", refused(|writes| writes.snapshot_file));
+    coverage.add("no space for a new table", refused(|writes| writes.new_table));
+    coverage.add("no space for a flush", refused(|writes| writes.flush));
 }

@@ -14,7 +14,7 @@ use onrush_table::{BaseRows, ReadError, RowBytes, RowPage, fake::FakeRows};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::MemoryDisk;
+use super::{MemoryDisk, WriteTarget};
 use crate::storage::{
     disk::Durability,
     table_files::{TableChanges, TableFiles, TableStore},
@@ -73,7 +73,8 @@ impl TableFiles for MemoryTable {
 
     fn write(&self, changes: TableChanges<'_, '_>, durability: Durability) -> io::Result<()> {
         let mut content = self.store.disk.0.lock();
-        content.begin_write()?;
+        let is_kept = self.is_kept.load(Ordering::SeqCst);
+        content.begin_write(if is_kept { WriteTarget::KeptTable } else { WriteTarget::NewTable })?;
         let mut rows = self.rows.lock();
         rows.write(changes);
         if durability == Durability::Synced {
