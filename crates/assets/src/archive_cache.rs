@@ -3,11 +3,12 @@
 
 use std::{hash::Hash, ops::Range, sync::Arc};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use metrics::Counter;
+use onrush_cache::{CacheBudget, CachedBuffer};
 use onrush_catalog::{ArtifactError, ArtifactStore, MAX_RANGE_BYTES};
 use onrush_invoke::{Body, BodyError};
 use onrush_server::SendfileCache;
@@ -22,10 +23,10 @@ use crate::{
     site::Site,
 };
 
-/// A client that reads slowly holds one block.
 pub(crate) const BLOCK_BYTES: u64 = MAX_RANGE_BYTES;
 
-const CONTENT_CACHE_BYTES: u64 = 256 << 20;
+/// Includes what slow clients hold.
+pub(crate) const CONTENT_CACHE_BYTES: u64 = 256 << 20;
 const INDEX_CACHE_BYTES: u64 = 256 << 20;
 
 /// An estimate of what a site takes in memory for each byte of its index.
@@ -53,9 +54,9 @@ impl<K> Weighter<K, LoadedSite> for MemoryWeighter {
     }
 }
 
-impl<K> Weighter<K, Bytes> for MemoryWeighter {
-    fn weight(&self, _: &K, block: &Bytes) -> u64 {
-        block.len() as u64 + ENTRY_BYTES
+impl<K> Weighter<K, Arc<CachedBuffer>> for MemoryWeighter {
+    fn weight(&self, _: &K, block: &Arc<CachedBuffer>) -> u64 {
+        block.size() as u64 + ENTRY_BYTES
     }
 }
 
@@ -63,15 +64,17 @@ pub(crate) struct ArchiveCache {
     pub(crate) artifacts: Arc<dyn ArtifactStore>,
     pub(crate) sendfile: Arc<SendfileCache>,
     sites: Cache<Digest, LoadedSite, MemoryWeighter>,
-    blocks: Cache<(Digest, Extent), Bytes, MemoryWeighter>,
+    blocks: Cache<(Digest, Extent), Arc<CachedBuffer>, MemoryWeighter>,
+    budget: Arc<CacheBudget>,
     read_bytes: Counter,
 }
 
 impl ArchiveCache {
-    pub(crate) fn new(artifacts: Arc<dyn ArtifactStore>, read_bytes: Counter) -> Arc<Self> {
+    pub(crate) fn new(artifacts: Arc<dyn ArtifactStore>, content_bytes: u64, read_bytes: Counter) -> Arc<Self> {
         let sites = new_cache(INDEX_CACHE_BYTES);
-        let blocks = new_cache(CONTENT_CACHE_BYTES);
-        Arc::new(Self { artifacts, sendfile: Arc::default(), sites, blocks, read_bytes })
+        let blocks = new_cache(content_bytes);
+        let budget = CacheBudget::new(content_bytes);
+        Arc::new(Self { artifacts, sendfile: Arc::default(), sites, blocks, budget, read_bytes })
     }
 
     /// # Errors
@@ -87,16 +90,13 @@ impl ArchiveCache {
         Some(self.sites.get(&archive.digest)?.site)
     }
 
-    /// A range of a file, if it is empty, or lies in the file's first block and that is in memory.
+    /// A range of a file, if it is empty, or lies in the file's first block and that is in memory and can be lent.
     pub(crate) fn loaded_range(&self, archive: ArtifactRef, file: Extent, range: Range<u64>) -> Option<Bytes> {
         if range.is_empty() {
             return Some(Bytes::new());
         }
         let block = Some(block_at(file, 0)).filter(|block| range.end <= block.size)?;
-        let mut bytes = self.blocks.get(&(archive.digest, block))?;
-        bytes.truncate(range.end as usize);
-        bytes.advance(range.start as usize);
-        Some(bytes)
+        self.blocks.get(&(archive.digest, block))?.lend(range.start as usize..range.end as usize)
     }
 
     async fn load_site(&self, archive: ArtifactRef) -> Result<LoadedSite, ArtifactError> {
@@ -145,25 +145,29 @@ impl ArchiveCache {
         Ok(Body::stream(StreamBody::new(chunks)))
     }
 
-    /// The start of a range of a file, up to the end of its block.
-    pub(crate) async fn chunk(
-        &self,
-        archive: ArtifactRef,
-        file: Extent,
-        range: Range<u64>,
-    ) -> Result<Bytes, ArtifactError> {
+    /// The start of a range of a file, at most up to the end of its block.
+    async fn chunk(&self, archive: ArtifactRef, file: Extent, range: Range<u64>) -> Result<Bytes, ArtifactError> {
         let block = block_at(file, range.start);
         let key = (archive.digest, block);
-        let bytes = match self.blocks.get(&key) {
-            Some(bytes) => bytes,
+        self.make_room_for_readers();
+        let buffer = match self.blocks.get(&key) {
+            Some(buffer) => buffer,
             None => Box::pin(self.blocks.get_or_insert_async(&key, self.load_block(archive, block))).await?,
         };
         let offset = block.at - file.at;
-        Ok(bytes.slice((range.start - offset) as usize..(range.end - offset).min(block.size) as usize))
+        Ok(buffer.read((range.start - offset) as usize..(range.end - offset).min(block.size) as usize))
     }
 
-    async fn load_block(&self, archive: ArtifactRef, block: Extent) -> Result<Bytes, ArtifactError> {
-        Ok(self.sendfile.register(self.read(archive, block.range()).await?))
+    fn make_room_for_readers(&self) {
+        let capacity = self.budget.capacity(0);
+        if capacity.abs_diff(self.blocks.capacity()) >= BLOCK_BYTES {
+            self.blocks.set_capacity(capacity);
+        }
+    }
+
+    async fn load_block(&self, archive: ArtifactRef, block: Extent) -> Result<Arc<CachedBuffer>, ArtifactError> {
+        let content = self.sendfile.register(self.read(archive, block.range()).await?);
+        Ok(CachedBuffer::new(content, &self.budget))
     }
 
     async fn read(&self, archive: ArtifactRef, range: Range<u64>) -> Result<Bytes, ArtifactError> {

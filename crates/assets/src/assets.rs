@@ -20,7 +20,7 @@ use tokio::{
 
 use crate::{
     MAX_FILES, Requester,
-    archive_cache::{ArchiveCache, BLOCK_BYTES},
+    archive_cache::{ArchiveCache, BLOCK_BYTES, CONTENT_CACHE_BYTES},
     file_response::{FileHead, file_head},
     hashed_name::has_hashed_name,
     lookup::{Lookup, may_be_page},
@@ -87,7 +87,7 @@ impl Assets {
     pub fn new(parts: AssetsParts) -> Arc<Self> {
         let AssetsParts { artifacts, catalog, clock, node } = parts;
         let metrics = AssetMetrics::new();
-        let cache = ArchiveCache::new(artifacts, metrics.read_bytes.clone());
+        let cache = ArchiveCache::new(artifacts, CONTENT_CACHE_BYTES, metrics.read_bytes.clone());
         Arc::new(Self { cache, catalog, clock, node, metrics })
     }
 
@@ -238,7 +238,7 @@ impl Assets {
         if !(1..=BLOCK_BYTES).contains(&extent.size) {
             return None;
         }
-        self.cache.chunk(archive, extent, 0..extent.size).await.ok()
+        self.cache.body(archive, extent, 0..extent.size).await.ok()?.collect(usize::MAX).await.ok()
     }
 }
 

@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use crate::{Requester::*, *};
 
 mod other_versions;
+mod slow_clients;
 
 const BROWSER: &str = "accept: text/html,application/xhtml+xml";
 

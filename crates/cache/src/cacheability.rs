@@ -36,6 +36,17 @@ impl ReplyHead {
         Self { status, headers, cache_control, vary }
     }
 
+    /// A copy to store. The original's values may keep the whole buffer of their connection alive.
+    pub(crate) fn to_compact(&self) -> Self {
+        let mut headers = HeaderMap::with_capacity(self.headers.keys_len());
+        for (name, value) in &self.headers {
+            let mut copy = HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone());
+            copy.set_sensitive(value.is_sensitive());
+            headers.append(name, copy);
+        }
+        Self { status: self.status, headers, cache_control: self.cache_control, vary: self.vary.clone() }
+    }
+
     /// The request headers in `Vary` if the reply may be given to other calls, `None` if it may not.
     ///
     /// `no-cache` does not forbid it: a call that joins a running execution accepts a reply that was begun before the

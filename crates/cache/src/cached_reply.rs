@@ -8,14 +8,14 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use onrush_invoke::{Body, LoadReport, Reply};
+use onrush_invoke::{LoadReport, Reply};
 use tokio::time::Instant;
 
 use crate::{
     cache_status::CacheStatus,
     cacheability::ReplyHead,
+    cached_buffer::CachedBuffer,
     conditional::is_conditional,
     freshness::ReplyLifetime,
     shared_reply::{ReplyContent, RequestHead, SharedReply, adapt_response, new_response},
@@ -24,7 +24,7 @@ use crate::{
 
 pub(crate) struct CachedReply {
     pub(crate) head: Arc<ReplyHead>,
-    pub(crate) body: Bytes,
+    body: Arc<CachedBuffer>,
     pub(crate) lifetime: ReplyLifetime,
     uri: UriVersion,
     node: Arc<str>,
@@ -43,12 +43,13 @@ const HEADER_OVERHEAD: usize = 160;
 
 impl CachedReply {
     pub(crate) fn new(
-        head: Arc<ReplyHead>,
-        body: Bytes,
+        head: &ReplyHead,
+        body: Arc<CachedBuffer>,
         node: Arc<str>,
         lifetime: ReplyLifetime,
         uri: UriVersion,
     ) -> Self {
+        let head = Arc::new(head.to_compact());
         let mut hit_headers = head.headers.clone();
         hit_headers.insert(header::AGE, HeaderValue::from_static("0"));
         if !hit_headers.contains_key(header::CACHE_STATUS) {
@@ -71,7 +72,7 @@ impl CachedReply {
     pub(crate) fn weight(&self) -> u32 {
         // Both header maps count: they share the bytes of values, but not the rest.
         let headers = self.head.headers.iter().map(|(name, value)| name.as_str().len() + value.len() + HEADER_OVERHEAD);
-        u32::try_from(ENTRY_OVERHEAD + self.body.len() + headers.sum::<usize>()).unwrap_or(u32::MAX)
+        u32::try_from(ENTRY_OVERHEAD + self.body.size() + headers.sum::<usize>()).unwrap_or(u32::MAX)
     }
 
     pub(crate) fn age(&self, now: Instant) -> Duration {
@@ -85,7 +86,7 @@ impl CachedReply {
         let is_unconditional_get = *method == Method::GET && !is_conditional(request);
         let mut headers = self.hit_headers.clone();
         headers.insert(header::AGE, HeaderValue::from(age.as_secs()));
-        let body = Body::whole(self.body.clone());
+        let body = self.body.to_body();
         let response = if is_unconditional_get {
             let earlier = self.head.headers.get_all(header::CACHE_STATUS);
             headers.insert(header::CACHE_STATUS, cache_status.to_value(earlier));
@@ -113,7 +114,7 @@ impl CachedReply {
         let ttl = Some(self.lifetime.ttl(age));
         SharedReply {
             head: Arc::clone(&self.head),
-            content: ReplyContent::Complete(self.body.clone()),
+            content: ReplyContent::Stored(Arc::clone(&self.body)),
             node: self.node.clone(),
             request,
             age: Some(age),
@@ -122,14 +123,8 @@ impl CachedReply {
     }
 
     /// The same body after a successful validation.
-    pub(crate) fn freshened(
-        &self,
-        head: Arc<ReplyHead>,
-        node: Arc<str>,
-        lifetime: ReplyLifetime,
-        uri: UriVersion,
-    ) -> Self {
-        Self::new(head, self.body.clone(), node, lifetime, uri)
+    pub(crate) fn freshened(&self, head: &ReplyHead, node: Arc<str>, lifetime: ReplyLifetime, uri: UriVersion) -> Self {
+        Self::new(head, Arc::clone(&self.body), node, lifetime, uri)
     }
 
     /// Whether a write has made the reply invalid.

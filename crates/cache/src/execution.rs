@@ -243,10 +243,10 @@ impl Execution {
 
     /// Renews the stale reply with this `304`.
     fn renew(&mut self, stale: &CachedReply, not_modified: &Reply) {
-        let head = Arc::new(stale.head.freshened(not_modified.response.headers().clone()));
+        let head = stale.head.freshened(not_modified.response.headers().clone());
         let lifetime = self.storage_lifetime(&head);
         let renewed = stale.freshened(
-            Arc::clone(&head),
+            &head,
             not_modified.node.clone(),
             lifetime.unwrap_or(ReplyLifetime::EXPIRED),
             self.flight.uri().clone(),

@@ -18,7 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use http::{HeaderMap, Method, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
 use onrush_invoke::{CacheOptions, SharingKey};
 use onrush_seams::{SystemClock, WallClock};
@@ -42,7 +42,7 @@ use crate::{
 
 /// The largest body that is stored.
 const RESPONSE_BYTES: u64 = 8 << 20;
-/// The entries of one function; and, once more, its bodies that are being received.
+/// The entries of one function, with evicted bodies that calls still read; and, once more, its bodies that are being received.
 const FUNCTION_BYTES: u64 = 32 << 20;
 /// The entries of all functions.
 const NODE_BYTES: u64 = 128 << 20;
@@ -116,12 +116,12 @@ impl FunctionCaches {
 
     fn find_largest(&self) -> Option<Arc<FunctionCache>> {
         let caches: Vec<_> = self.functions.lock().values().filter_map(Weak::upgrade).collect();
-        let sizes: Vec<_> = caches.iter().map(|cache| (cache, cache.entries.lock().bytes())).collect();
+        let sizes: Vec<_> = caches.iter().map(|cache| (cache, cache.change_entries(|table| table.bytes()))).collect();
         let mut namespaces: HashMap<&Label, u64> = HashMap::new();
         for (cache, bytes) in &sizes {
             *namespaces.entry(&cache.namespace).or_default() += bytes;
         }
-        let used = sizes.iter().filter(|(_, bytes)| *bytes > 0);
+        let used = sizes.iter().filter(|(cache, _)| !cache.entries.lock().is_empty());
         let (largest, _) = used.max_by_key(|(cache, bytes)| (namespaces[&cache.namespace], *bytes))?;
         Some(Arc::clone(largest))
     }
@@ -158,12 +158,13 @@ impl FunctionCache {
         let head = read_head(parts.status, &parts.headers);
         let lifetime = compute_lifetime(&head, Some(DEFAULT_LIFETIME), Duration::ZERO);
         if let Some(lifetime) = lifetime
+            && self.has_room()
             && let Some(length) = head.content_length()
             && let Ok(body) = receive_body(body, Some(length), [&self.receiving, &self.node.receiving]).await
             // The body of an instance that has trapped ends without an error.
             && body.len() as u64 == length
         {
-            self.insert(key, Entry::Response(StoredResponse::new(head, body, lifetime, request)));
+            self.insert(key, Entry::Response(StoredResponse::new(&head, body, lifetime, request)));
         } else {
             self.delete(name);
         }
@@ -182,6 +183,11 @@ impl FunctionCache {
         }
     }
 
+    /// Whether the evicted bodies that calls still read leave space for another one.
+    fn has_room(&self) -> bool {
+        self.change_entries(|entries| entries.held_bytes()) + RESPONSE_BYTES < FUNCTION_BYTES
+    }
+
     fn insert(&self, key: EntryKey, entry: Entry) {
         self.change_entries(|entries| {
             entries.insert(key, entry);
@@ -194,6 +200,7 @@ impl FunctionCache {
     fn change_entries<T>(&self, change: impl FnOnce(&mut EntryTable) -> T) -> T {
         let mut entries = self.entries.lock();
         let before = entries.bytes();
+        entries.release_read_bodies();
         let result = change(&mut entries);
         if entries.bytes() != before {
             let difference = entries.bytes().wrapping_sub(before);
@@ -207,14 +214,12 @@ impl FunctionCache {
 
 impl Drop for FunctionCache {
     fn drop(&mut self) {
-        self.change_entries(|entries| entries.shrink_to(0));
+        self.change_entries(std::mem::take);
     }
 }
 
-/// Copies the values, which would otherwise keep the whole buffer of their connection alive.
 fn read_head(status: StatusCode, headers: &HeaderMap) -> ReplyHead {
-    let copy = |value: &HeaderValue| HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone());
-    let mut headers = headers.iter().map(|(name, value)| (name.clone(), copy(value))).collect();
+    let mut headers = headers.clone();
     record_date(&mut headers, wall_time());
     ReplyHead::new(status, headers)
 }

@@ -8,6 +8,7 @@ mod broadcast_body; // one body, many readers, while it is received
 mod cache_control; // Cache-Control of requests and replies (pure)
 mod cache_status; // Cache-Status (pure)
 mod cacheability; // whether a reply may be shared or stored (pure)
+mod cached_buffer; // counts what slow clients hold of a cache
 mod cached_reply;
 mod conditional; // If-None-Match, If-Modified-Since (pure)
 mod config;
@@ -28,6 +29,7 @@ mod vary; // secondary cache keys (pure)
 mod written_uris; // requests that make stored replies invalid
 
 pub use self::{
+    cached_buffer::{CacheBudget, CachedBuffer},
     config::Config,
     function_cache::{FunctionBody, FunctionCache, FunctionCaches, whole_body},
     shared_invoke::CachingInvoke,

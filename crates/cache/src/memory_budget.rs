@@ -5,13 +5,18 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use bytes::Bytes;
+
+use crate::cached_buffer::UNTRACKED_BYTES;
+
 pub(crate) struct MemoryBudget {
-    available: AtomicU64,
+    limit: u64,
+    used: AtomicU64,
 }
 
 impl MemoryBudget {
     pub(crate) fn new(bytes: u64) -> Arc<Self> {
-        Arc::new(Self { available: AtomicU64::new(bytes) })
+        Arc::new(Self { limit: bytes, used: AtomicU64::new(0) })
     }
 
     /// `None` if fewer than `bytes` are available.
@@ -20,9 +25,34 @@ impl MemoryBudget {
         reservation.try_grow(bytes).then_some(reservation)
     }
 
+    /// Counts a body until its last reader is done. It is in memory already, so it may exceed the budget.
+    pub(crate) fn charge(self: &Arc<Self>, content: Bytes) -> Bytes {
+        if content.len() <= UNTRACKED_BYTES {
+            return content;
+        }
+        let bytes = content.len() as u64;
+        self.used.fetch_add(bytes, Ordering::Relaxed);
+        Bytes::from_owner(ChargedBody { content, _reservation: MemoryReservation { budget: Arc::clone(self), bytes } })
+    }
+
+    pub(crate) fn used(&self) -> u64 {
+        self.used.load(Ordering::Relaxed)
+    }
+
     #[cfg(test)]
     pub(crate) fn available(&self) -> u64 {
-        self.available.load(Ordering::Relaxed)
+        self.limit.saturating_sub(self.used())
+    }
+}
+
+struct ChargedBody {
+    content: Bytes,
+    _reservation: MemoryReservation,
+}
+
+impl AsRef<[u8]> for ChargedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.content
     }
 }
 
@@ -35,8 +65,8 @@ pub(crate) struct MemoryReservation {
 impl MemoryReservation {
     /// Reserves `bytes` more; returns whether they were available.
     pub(crate) fn try_grow(&mut self, bytes: u64) -> bool {
-        let subtract = |available: u64| available.checked_sub(bytes);
-        let grown = self.budget.available.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract).is_ok();
+        let add = |used: u64| used.checked_add(bytes).filter(|used| *used <= self.budget.limit);
+        let grown = self.budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
         if grown {
             self.bytes += bytes;
         }
@@ -51,7 +81,7 @@ impl MemoryReservation {
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.budget.available.fetch_add(self.bytes, Ordering::Relaxed);
+        self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 

@@ -10,16 +10,19 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
-use moka::{Expiry, sync::Cache};
+use moka::{Expiry, policy::EvictionPolicy, sync::Cache};
 use onrush_invoke::{SharingKey, headers::is_added_header};
 use onrush_seams::Entropy;
 use tokio::time::Instant;
 
 use crate::{
     cache_status::ForwardReason,
+    cached_buffer::{CacheBudget, CachedBuffer},
     cached_reply::CachedReply,
     config::Config,
+    memory_budget::MemoryBudget,
     vary::{VaryBy, variant_key},
 };
 
@@ -27,6 +30,8 @@ use crate::{
 const VARY_WEIGHT: u32 = 512;
 /// How long the headers of `Vary` are remembered. Independent of the replies, which may expire earlier.
 const VARY_RETENTION: Duration = Duration::from_secs(3_600);
+/// The key of [`CacheEntry::Reserved`]. All other keys are hashes.
+const RESERVED_KEY: SharingKey = SharingKey([u8::MAX; 32]);
 
 #[derive(Clone)]
 enum CacheEntry {
@@ -36,6 +41,8 @@ enum CacheEntry {
     },
     /// Under a primary key whose replies vary: the headers from which [`variant_key`] makes the keys of the replies.
     Vary(Arc<[HeaderName]>),
+    /// Stands for the bytes of replies that are being received or sent, because moka's capacity is fixed.
+    Reserved(u32),
 }
 
 pub(crate) struct CacheLookup {
@@ -51,22 +58,38 @@ pub(crate) struct ReplyCache {
     /// Bytes inserted since the size limit was last enforced.
     unchecked_bytes: AtomicU64,
     check_after_bytes: u64,
+    max_bytes: u64,
+    budget: Arc<CacheBudget>,
+    collecting: Arc<MemoryBudget>,
+    /// The weight of [`CacheEntry::Reserved`].
+    reserved_bytes: AtomicU64,
 }
 
 impl ReplyCache {
-    pub(crate) fn new(config: &Config, entropy: &dyn Entropy) -> Self {
+    pub(crate) fn new(config: &Config, collecting: Arc<MemoryBudget>, entropy: &dyn Entropy) -> Self {
+        let max_bytes = config.cache_bytes.as_u64();
         let hash_builder = SecretHashBuilder([entropy.next_u64(), entropy.next_u64()]);
         let entries = Cache::builder()
-            .max_capacity(config.cache_bytes.as_u64())
+            .max_capacity(max_bytes)
+            .eviction_policy(EvictionPolicy::lru())
             .weigher(|_: &SharingKey, entry: &CacheEntry| entry.weight())
             .expire_after(EntryExpiry)
             .build_with_hasher(hash_builder.clone());
         let hit_for_miss = Cache::builder().max_capacity(config.marks).build_with_hasher(hash_builder);
-        let check_after_bytes = config.cache_bytes.as_u64() / 64;
-        Self { entries, hit_for_miss, unchecked_bytes: AtomicU64::new(0), check_after_bytes }
+        Self {
+            entries,
+            hit_for_miss,
+            unchecked_bytes: AtomicU64::new(0),
+            check_after_bytes: max_bytes / 64,
+            max_bytes,
+            budget: CacheBudget::new(max_bytes),
+            collecting,
+            reserved_bytes: AtomicU64::new(0),
+        }
     }
 
     pub(crate) fn find(&self, key: SharingKey, request: &HeaderMap) -> CacheLookup {
+        self.make_room_for_readers();
         match self.entries.get(&key) {
             Some(CacheEntry::Vary(names)) => {
                 let variant_key = variant_key(key, &names, request);
@@ -79,6 +102,7 @@ impl ReplyCache {
 
     /// Like [`Self::find`], for a request without the platform's headers. Replies that vary by those are not found.
     pub(crate) fn find_early(&self, key: SharingKey, request: &HeaderMap) -> Option<Arc<CachedReply>> {
+        self.make_room_for_readers();
         match self.entries.get(&key) {
             Some(CacheEntry::Vary(names)) if names.iter().any(is_added_header) => None,
             Some(CacheEntry::Vary(names)) => valid_reply(self.entries.get(&variant_key(key, &names, request))),
@@ -91,7 +115,7 @@ impl ReplyCache {
     pub(crate) fn variant_key(&self, key: SharingKey, names: &[HeaderName], request: &HeaderMap) -> Option<SharingKey> {
         let known = match self.entries.get(&key) {
             Some(CacheEntry::Vary(known)) => Some(known),
-            Some(CacheEntry::Reply { .. }) | None => None,
+            Some(CacheEntry::Reply { .. } | CacheEntry::Reserved(_)) | None => None,
         };
         if names.is_empty() && known.is_none() {
             return Some(key);
@@ -104,6 +128,11 @@ impl ReplyCache {
         Some(variant_key(key, &all, request))
     }
 
+    /// A body to store. It is a copy, because a slice would keep the whole receive buffer in memory.
+    pub(crate) fn copy_body(&self, bytes: &[u8]) -> Arc<CachedBuffer> {
+        CachedBuffer::new(Bytes::copy_from_slice(bytes), &self.budget)
+    }
+
     /// Stores a reply for at most `retention`.
     pub(crate) fn insert(&self, variant_key: SharingKey, reply: Arc<CachedReply>, retention: Duration) {
         let entry = CacheEntry::Reply { reply, retention };
@@ -112,9 +141,31 @@ impl ReplyCache {
         self.entries.insert(variant_key, entry);
         // moka enforces its limit in batches; large replies must not pile up between two of them.
         if self.unchecked_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > self.check_after_bytes {
-            self.unchecked_bytes.store(0, Ordering::Relaxed);
-            self.entries.run_pending_tasks();
+            self.enforce_size();
         }
+    }
+
+    fn bytes_in_transit(&self) -> u64 {
+        self.max_bytes - self.budget.capacity(self.collecting.used())
+    }
+
+    /// Slow clients hold more with each hit, also while nothing is stored.
+    fn make_room_for_readers(&self) {
+        if self.bytes_in_transit() > self.reserved_bytes.load(Ordering::Relaxed) + self.check_after_bytes {
+            self.enforce_size();
+        }
+    }
+
+    fn enforce_size(&self) {
+        let reserved = self.bytes_in_transit();
+        self.unchecked_bytes.store(0, Ordering::Relaxed);
+        self.reserved_bytes.store(reserved, Ordering::Relaxed);
+        if reserved == 0 {
+            self.entries.invalidate(&RESERVED_KEY);
+        } else {
+            self.entries.insert(RESERVED_KEY, CacheEntry::Reserved(u32::try_from(reserved).unwrap_or(u32::MAX)));
+        }
+        self.entries.run_pending_tasks();
     }
 
     pub(crate) fn remove(&self, variant_key: SharingKey) {
@@ -148,7 +199,7 @@ impl ReplyCache {
 fn valid_reply(entry: Option<CacheEntry>) -> Option<Arc<CachedReply>> {
     match entry {
         Some(CacheEntry::Reply { reply, .. }) if !reply.is_outdated() => Some(reply),
-        Some(CacheEntry::Reply { .. } | CacheEntry::Vary(_)) | None => None,
+        Some(CacheEntry::Reply { .. } | CacheEntry::Vary(_) | CacheEntry::Reserved(_)) | None => None,
     }
 }
 
@@ -157,13 +208,14 @@ impl CacheEntry {
         match self {
             Self::Reply { reply, .. } => reply.weight(),
             Self::Vary(_) => VARY_WEIGHT,
+            Self::Reserved(bytes) => *bytes,
         }
     }
 
     const fn retention(&self) -> Duration {
         match self {
             Self::Reply { retention, .. } => *retention,
-            Self::Vary(_) => VARY_RETENTION,
+            Self::Vary(_) | Self::Reserved(_) => VARY_RETENTION,
         }
     }
 }

@@ -88,11 +88,12 @@ impl CachingInvoke {
         clock: Arc<dyn WallClock>,
         entropy: Arc<dyn Entropy>,
     ) -> Arc<Self> {
+        let memory = MemoryBudget::new(config.collecting_bytes.as_u64());
         let context = CacheContext {
-            replies: ReplyCache::new(&config, &*entropy),
+            replies: ReplyCache::new(&config, Arc::clone(&memory), &*entropy),
             flights: FlightTable::new(config.executions),
             uris: WrittenUris::default(),
-            memory: MemoryBudget::new(config.collecting_bytes.as_u64()),
+            memory,
             refresh_slots: Arc::new(Semaphore::new(config.refreshes.min(Semaphore::MAX_PERMITS))),
             metrics: CacheMetrics::new(scope),
             stop: CancellationToken::new(),

@@ -10,6 +10,7 @@ use crate::{
     broadcast_body::BroadcastBody,
     cache_status::CacheStatus,
     cacheability::ReplyHead,
+    cached_buffer::CachedBuffer,
     conditional::{is_conditional, is_not_modified},
     vary::requests_match,
 };
@@ -29,6 +30,7 @@ impl RequestHead {
 
 pub(crate) enum ReplyContent {
     Complete(Bytes),
+    Stored(Arc<CachedBuffer>),
     Streaming(Arc<BroadcastBody>),
 }
 
@@ -63,6 +65,7 @@ impl SharedReply {
     ) -> Reply {
         let body = match &self.content {
             ReplyContent::Complete(bytes) => Body::whole(bytes.clone()),
+            ReplyContent::Stored(buffer) => buffer.to_body(),
             ReplyContent::Streaming(body) => Body::stream(body.subscribe()),
         };
         let mut headers = self.head.headers.clone();

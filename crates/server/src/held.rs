@@ -30,6 +30,9 @@ use crate::activity::ConnectionActivity;
 /// Maximum number of frames in one chunk, which is one write.
 const MAX_FRAMES: usize = 62;
 
+/// A chunk takes no further frame beyond this size, because a slow client keeps all of it in memory.
+const FULL_CHUNK_BYTES: usize = 32 << 10;
+
 /// Up to this size, the pieces of a chunk are copied together, which costs less than a vectored write.
 const MAX_JOINED_BYTES: usize = 512;
 
@@ -239,17 +242,20 @@ impl<T: AsyncRead + AsyncWrite + Unpin> ChunkWriter<T> {
     /// Joins the available frames into one chunk. Returns whether the body has ended.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let mut is_last = false;
-        while !is_last && self.pieces.len() < MAX_FRAMES {
+        let mut length = 0;
+        while !is_last && self.pieces.len() < MAX_FRAMES && length < FULL_CHUNK_BYTES {
             match self.body.as_mut().poll_data(cx)? {
                 Poll::Ready(Some(data)) if data.is_empty() => {}
-                Poll::Ready(Some(data)) => self.pieces.push_back(data),
+                Poll::Ready(Some(data)) => {
+                    length += data.len();
+                    self.pieces.push_back(data);
+                }
                 Poll::Ready(None) => is_last = true,
                 Poll::Pending if self.pieces.is_empty() => return self.poll_closed(cx).map(Err),
                 Poll::Pending => break,
             }
         }
 
-        let length: usize = self.pieces.iter().map(Bytes::len).sum();
         if length > 0 {
             self.pieces.push_front(format!("{length:x}\r\n").into());
             self.pieces.push_back(Bytes::from_static(b"\r\n"));

@@ -77,7 +77,8 @@ impl Execution {
         let cache_status = self.store(pending, &bytes);
         // After storing: a call that no longer finds the flight finds the stored reply.
         self.context.flights.remove(&self.flight);
-        self.publish_reply(pending.to_shared(ReplyContent::Complete(bytes), &self.call.request, cache_status));
+        let content = ReplyContent::Complete(self.context.memory.charge(bytes));
+        self.publish_reply(pending.to_shared(content, &self.call.request, cache_status));
     }
 
     async fn deliver_stream(&mut self, pending: PendingReply, part: PartialBody) {
@@ -163,10 +164,9 @@ impl Execution {
     /// Stores a complete reply, if it has a lifetime in the cache.
     fn store(&self, pending: &PendingReply, bytes: &Bytes) -> CacheStatus {
         let Some(lifetime) = pending.lifetime else { return CacheStatus::default() };
-        // A copy, because a slice would keep the whole receive buffer in memory.
-        let body = Bytes::copy_from_slice(bytes);
+        let body = self.context.replies.copy_body(bytes);
         let uri = self.flight.uri().clone();
-        let reply = CachedReply::new(Arc::clone(&pending.head), body, Arc::clone(&pending.node), lifetime, uri);
+        let reply = CachedReply::new(&pending.head, body, Arc::clone(&pending.node), lifetime, uri);
         self.context.store(pending.variant_key, Arc::new(reply), self.retention(&pending.head, &lifetime));
         CacheStatus { stored: true, ttl: Some(lifetime.ttl(lifetime.initial_age)), ..CacheStatus::default() }
     }

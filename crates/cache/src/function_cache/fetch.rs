@@ -113,7 +113,7 @@ impl FunctionCache {
         response_delay: Duration,
     ) -> Response<FunctionBody<E>> {
         let head = read_head(response.status(), response.headers());
-        let is_storable = head.is_storable(request, &CacheControl::from_request(request));
+        let is_storable = head.is_storable(request, &CacheControl::from_request(request)) && self.has_room();
         let Some(lifetime) = compute_lifetime(&head, None, response_delay).filter(|_| is_storable) else {
             self.mark_hit_for_miss(key);
             return response;
@@ -122,7 +122,7 @@ impl FunctionCache {
         let (parts, body) = response.into_parts();
         match receive_body(body, head.content_length(), [&self.receiving, &self.node.receiving]).await {
             Ok(content) => {
-                self.insert(key, Entry::Response(StoredResponse::new(head, content.clone(), lifetime, request)));
+                self.insert(key, Entry::Response(StoredResponse::new(&head, content.clone(), lifetime, request)));
                 Response::from_parts(parts, whole_body(content))
             }
             Err(body) => {

@@ -25,7 +25,8 @@ pub(super) async fn receive_body<E: Send + Unpin + 'static>(
         return Err(body);
     }
     let mut reservations: Vec<_> = budgets.iter().filter_map(|budget| budget.try_reserve(0)).collect();
-    let mut content = Vec::new();
+    // A buffer that grows is copied, and takes up to twice its content.
+    let mut content = Vec::with_capacity(declared_length.and_then(|length| length.try_into().ok()).unwrap_or(0));
     while let Some(frame) = body.frame().await {
         let data = frame.as_ref().ok().and_then(Frame::data_ref).filter(|data| {
             let length = data.len() as u64;

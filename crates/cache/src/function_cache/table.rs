@@ -8,7 +8,10 @@ use onrush_invoke::SharingKey;
 use tokio::time::Instant;
 
 use super::hash_parts;
-use crate::{cache_control::CacheControl, cacheability::ReplyHead, freshness::ReplyLifetime, vary::variant_key};
+use crate::{
+    cache_control::CacheControl, cacheability::ReplyHead, cached_buffer::UNTRACKED_BYTES, freshness::ReplyLifetime,
+    vary::variant_key,
+};
 
 /// Approximate memory of an entry, and of a header, besides their bytes.
 const ENTRY_OVERHEAD: usize = 768;
@@ -76,9 +79,9 @@ pub(super) struct StoredResponse {
 }
 
 impl StoredResponse {
-    pub(super) fn new(head: ReplyHead, body: Bytes, lifetime: ReplyLifetime, request: &HeaderMap) -> Arc<Self> {
-        let selection = hash_selection(&head, request);
-        Arc::new(Self { head, body, lifetime, received_at: Instant::now(), selection })
+    pub(super) fn new(head: &ReplyHead, body: Bytes, lifetime: ReplyLifetime, request: &HeaderMap) -> Arc<Self> {
+        let selection = hash_selection(head, request);
+        Arc::new(Self { head: head.to_compact(), body, lifetime, received_at: Instant::now(), selection })
     }
 
     pub(super) fn is_for(&self, request: &HeaderMap) -> bool {
@@ -113,6 +116,8 @@ pub(super) struct EntryTable {
     entries: BTreeMap<EntryKey, (Entry, u64)>,
     by_use: BTreeMap<u64, EntryKey>,
     uses: u64,
+    /// The bodies of removed entries that calls still read. They count in `bytes`.
+    held: Vec<Bytes>,
     bytes: u64,
 }
 
@@ -121,11 +126,32 @@ impl EntryTable {
         self.bytes
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn held_bytes(&self) -> u64 {
+        self.held.iter().map(|body| body.len() as u64).sum()
+    }
+
+    /// Frees the bodies of removed entries that no call reads any more.
+    pub(super) fn release_read_bodies(&mut self) {
+        for body in self.held.extract_if(.., |body| body.is_unique()) {
+            self.bytes -= body.len() as u64;
+        }
+    }
+
     /// Removes the entry if it has expired.
     pub(super) fn get(&mut self, key: &EntryKey, now: Instant) -> Option<Entry> {
-        let entry = self.remove(key).filter(|entry| !entry.is_expired(now))?;
-        self.insert(*key, entry.clone());
-        Some(entry)
+        let (entry, last_use) = self.entries.get_mut(key)?;
+        if entry.is_expired(now) {
+            self.remove(key);
+            return None;
+        }
+        self.uses += 1;
+        self.by_use.remove(&std::mem::replace(last_use, self.uses));
+        self.by_use.insert(self.uses, *key);
+        Some(entry.clone())
     }
 
     pub(super) fn insert(&mut self, key: EntryKey, entry: Entry) {
@@ -140,6 +166,13 @@ impl EntryTable {
         let (entry, last_use) = self.entries.remove(key)?;
         self.by_use.remove(&last_use);
         self.bytes -= entry.weight();
+        if let Entry::Response(stored) = &entry
+            && stored.body.len() > UNTRACKED_BYTES
+            && !stored.body.is_unique()
+        {
+            self.bytes += stored.body.len() as u64;
+            self.held.push(stored.body.clone());
+        }
         Some(entry)
     }
 

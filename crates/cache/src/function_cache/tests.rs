@@ -4,7 +4,7 @@ use std::{
 };
 
 use futures::{future::join_all, stream};
-use http::{HeaderName, Request};
+use http::{HeaderName, HeaderValue, Request};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use tokio::time::{advance, sleep, timeout};
@@ -230,4 +230,23 @@ async fn a_flood_evicts_only_the_least_recently_used_entries_of_its_own_namespac
     }
     assert_eq!(quiet.entries.lock().bytes(), quiet_bytes);
     assert_eq!(flood.iter().filter(|cache| has(cache, "a")).count(), 12);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bodies_that_calls_still_read_count_after_their_eviction() {
+    const MIB: usize = 1 << 20;
+    let caches = FunctionCaches::new();
+    let cache = open(&caches, "shop", "app");
+    let mut unread = Vec::new();
+    for number in 0..64 {
+        put(&cache, &number.to_string(), &[], MIB).await;
+        unread.extend(cache.get(&number.to_string(), &HeaderMap::new()));
+    }
+    assert!((24..=32).contains(&unread.len()), "{}", unread.len());
+
+    drop(unread);
+    put(&cache, "next", &[], MIB).await;
+    assert!(has(&cache, "next"));
+    drop(cache);
+    assert_eq!(caches.bytes.load(Ordering::Relaxed), 0);
 }

@@ -25,6 +25,7 @@ mod caching;
 mod cluster;
 mod coalescing;
 mod early_joins;
+mod memory;
 mod streaming;
 
 /// Answers a call, given its number (from 1).

@@ -125,3 +125,20 @@ async fn a_client_that_never_reads_is_closed() {
     timeout(40 * SECOND, client.1).await.unwrap().unwrap();
     assert!(cluster.owner.held_connections().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_client_holds_only_one_large_event() {
+    let cluster = TestCluster::new();
+    let mut client = Client::connect(subscribe(&cluster.owner, None), false, None);
+    let large = "x".repeat(40_000);
+    for _ in 0..3 {
+        cluster.owner.publish(&channel("live/score"), event(EventKind::Message, &large)).await.unwrap();
+    }
+    sleep(SECOND).await;
+
+    // It replaces the events that the connection has not taken.
+    cluster.owner.publish(&channel("live/score"), event(EventKind::Latest, "latest")).await.unwrap();
+    sleep(SECOND).await;
+    client.0.read_exact(&mut vec![0; 4 + large.len()]).await.unwrap();
+    assert_eq!(client.read().await, (0x81, b"latest".to_vec()));
+}

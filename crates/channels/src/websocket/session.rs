@@ -32,6 +32,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of headers and payloads in one write.
 const MAX_PIECES: usize = 64;
 
+/// A write takes no further event beyond this size, because a slow client keeps all of it in memory.
+const FULL_WRITE_BYTES: usize = 32 << 10;
+
 const CALL_FAILED: CloseReason = CloseReason { code: 1011, text: "the call for the message failed" };
 const UNAUTHORIZED: CloseReason = CloseReason { code: 1008, text: "the credentials are no longer valid" };
 const REVOKED: CloseReason = CloseReason { code: 1012, text: "reconnect" };
@@ -108,9 +111,14 @@ impl WebSocket {
             }
         }
         let limit = self.output.len() + MAX_PIECES / 2;
+        let mut event_bytes = 0;
         while self.output.len() < limit
+            && event_bytes < FULL_WRITE_BYTES
             && let Poll::Ready(delivery) = self.subscriber.poll_next(cx)
         {
+            if let Delivery::Event(event) = &delivery {
+                event_bytes += event.data.len();
+            }
             if self.deliver(delivery).is_break() {
                 return Poll::Ready(Break(()));
             }

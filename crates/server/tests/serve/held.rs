@@ -88,3 +88,16 @@ async fn a_held_client_that_never_reads_is_closed() {
     let chunk = Bytes::from(vec![0; 64 << 10]);
     timeout(LIMIT, async { while feed.send(chunk.clone()).await.is_ok() {} }).await.unwrap();
 }
+
+#[tokio::test]
+async fn large_frames_are_taken_one_at_a_time() {
+    let mut server = HoldingServer::start(Config::default());
+    let (mut stream, feed) = server.hold().await;
+    for _ in 0..3 {
+        feed.try_send(vec![b'x'; 0x10000].into()).unwrap();
+    }
+    drop(feed);
+    let mut text = String::new();
+    timeout(LIMIT, stream.read_to_string(&mut text)).await.unwrap().unwrap();
+    assert_eq!(text.matches("\r\n10000\r\n").count(), 3);
+}
