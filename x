@@ -62,6 +62,10 @@ help() {
                                           20,000 visitors buy tickets, through two deploys and a killed node
                       database [--binary FILE] [--buyers N] [--seats N] [--workers N]
                                           10,000 buyers for 1,000 seats in PostgreSQL, while nodes die and join
+                      disks [--binary FILE] [ACTIVITY...]
+                                          a voter's disk fills during snapshots, compaction and more; needs root
+                      memory [--binary FILE] [--limit NAME]
+                                          ten times each memory limit, from fast and from slow clients
                       websockets [BINARY] the Autobahn test suite against a channel; needs micromamba
                       compose             a Docker Compose cluster that loses a node
                       kubernetes [BINARY] the Helm chart on a real Kubernetes: workers scale, pods are replaced;
@@ -231,6 +235,16 @@ chaos() {
       need_packages "to run the database and play the buyers" postgresql python3
       [[ " $* " == *" --binary "* ]] || cargo build --release --locked -p onrush
       exec python3 -B "$root/tests/database/run.py" --binary "$target/release/onrush" "$@"
+      ;;
+    disks)
+      need_packages "to run nodes on small disks" iproute2 python3 util-linux xz-utils
+      [[ " $* " == *" --binary "* ]] || cargo build --release --locked -p onrush
+      exec python3 -B "$root/tests/disks/run.py" --binary "$target/release/onrush" --logs "$target/chaos" "$@"
+      ;;
+    memory)
+      need_packages "to run a database and the clients" postgresql python3
+      [[ " $* " == *" --binary "* ]] || cargo build --release --locked -p onrush
+      exec python3 -B "$root/tests/memory/run.py" --binary "$target/release/onrush" "$@"
       ;;
     websockets)
       (($#)) || build_binaries onrush

@@ -173,7 +173,7 @@ def backup(trial: Trial) -> None:
 
     def start(target: Path) -> subprocess.Popen[str]:
         command = node.command("backup", str(target))
-        return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, env=environment())
+        return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment())
 
     elsewhere = trial.scratch / "backups"
     elsewhere.mkdir()

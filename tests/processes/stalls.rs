@@ -68,7 +68,7 @@ async fn a_voter_that_cannot_install_a_snapshot_is_reported_until_it_has_caught_
 
     cluster.members[2].kill().await;
     cluster.members[2].config = usual;
-    cluster.start_all().await;
+    cluster.restart(2).await;
     change_catalog(&cluster).await;
     wait_for_no_stalls(&cluster).await;
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Config {
-    /// Size of the stored responses, with headers and bookkeeping. The least useful are evicted first.
+    /// Size of the stored responses, with headers and what slow clients hold. The least recently used go first.
     pub cache_bytes: ByteSize,
     /// Size of the responses that are being received, whether they will be stored or not. A response that exceeds this
     /// budget is not shared.

@@ -42,7 +42,8 @@ use crate::{
 
 /// The largest body that is stored.
 const RESPONSE_BYTES: u64 = 8 << 20;
-/// The entries of one function, with evicted bodies that calls still read; and, once more, its bodies that are being received.
+/// The entries of one function, with evicted bodies that calls still read; and, once more, its bodies that are being
+/// received.
 const FUNCTION_BYTES: u64 = 32 << 20;
 /// The entries of all functions.
 const NODE_BYTES: u64 = 128 << 20;

@@ -76,9 +76,7 @@ fn proposals_8() -> Vec<Proposal> {
 
 fn apply(proposals: &[Proposal]) -> KeySpace {
     let mut state = KeySpace::default();
-    for proposal in proposals {
-        state.apply(proposal).unwrap();
-    }
+    assert!(proposals.iter().all(|proposal| state.apply(proposal).is_ok()));
     state
 }
 

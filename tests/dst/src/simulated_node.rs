@@ -187,7 +187,6 @@ async fn join_and_serve(index: usize, cluster: Arc<SimulatedCluster>) -> anyhow:
     let datagrams = network.datagrams(SocketAddr::from((Ipv4Addr::UNSPECIFIED, PEER_PORT))).await?;
     let own_info = watch::Sender::new(node_info(node_id, &me, dir.next_generation(clock.now_ms())?, &config));
     let (view_sender, view) = watch::channel(Arc::new(ClusterView::empty(node_id)));
-    let heartbeats = heartbeats::run(&cluster, datagrams, own_info.subscribe(), view_sender);
     let parts = ConsensusDependencies {
         network: Arc::clone(&network),
         find: Arc::new(address_in_view(view.clone())),
@@ -231,7 +230,7 @@ async fn join_and_serve(index: usize, cluster: Arc<SimulatedCluster>) -> anyhow:
     machine.set_running_node(Some(Arc::clone(&node)));
     tokio::select! {
         result = node_tasks::run(&node, received_requests) => result,
-        result = heartbeats => Ok(result?),
+        result = heartbeats::run(&cluster, datagrams, node.own_info.subscribe(), view_sender) => Ok(result?),
         never = announce_space(&node, &machine.disk) => match never {},
         never = sync.run() => match never {},
         never = record_rewinds(node.clock.clone(), node.consensus.clone()) => match never {},

@@ -171,7 +171,7 @@ async fn new_calls_are_refused_instead_of_evicting_dead_letters() {
         })
         .unwrap();
     let state = Arc::new(state);
-    super::SpaceKeeper::default().enforce(&bench.queue, &state).await;
+    super::SpaceKeeper::default().enforce(&bench.queue, &state).await.unwrap();
     assert!(!bench.are_known(&letters).await.contains(&false));
     assert!(bench.queue.used_shares(&state).unwrap().iter().any(|(_, used)| *used >= 1.0));
 }

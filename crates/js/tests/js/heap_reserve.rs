@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::fixture::JsFixture;
+use crate::fixture::{JsFixture, lock_shared_cache};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_function_whose_calls_grow_gets_a_larger_heap() {
@@ -17,6 +17,8 @@ async fn a_function_whose_calls_grow_gets_a_larger_heap() {
     };
     assert!(has_grown().await);
 
+    // The second snapshot is written to the cache, whose unfinished files each new runtime deletes.
+    let _lock = lock_shared_cache();
     let until_enlarged = async { while has_grown().await {} };
     tokio::time::timeout(Duration::from_secs(120), until_enlarged).await.unwrap();
     assert!(!has_grown().await);

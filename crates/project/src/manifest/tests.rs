@@ -94,7 +94,7 @@ fn the_error_for_a_missing_manifest_says_what_to_do() {
 
 #[test]
 fn an_endless_manifest_is_refused() {
-    assert!(Manifest::read(Path::new("/dev/zero")).unwrap_err().to_string().contains("larger than"));
+    assert!(Manifest::read(Path::new("/dev/zero"), None).unwrap_err().to_string().contains("larger than"));
 }
 
 #[test]
@@ -110,5 +110,5 @@ fn a_manifest_in_utf_16_is_read() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = "\u{feff}[function.a]\r\nsource = 'a.wasm'\r\n";
     std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
-    assert_eq!(Manifest::read(file.path()).unwrap().select(None).unwrap().len(), 1);
+    assert_eq!(Manifest::read(file.path(), None).unwrap().select(None).unwrap().len(), 1);
 }

@@ -105,7 +105,8 @@ impl Migrations {
         texts.collect::<Option<_>>().filter(|_| is_in_order)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether there is no file to apply.
+    pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()
     }
 

@@ -21,7 +21,7 @@ pub(super) fn find_script_target(
     has_flags: bool,
 ) -> Result<ScriptTarget, CliError> {
     let remedy = "choose a name with `onrush deploy NAME --js FILE`";
-    let own_name = || derive_name(file.file_stem().unwrap_or_default(), remedy);
+    let own_name = || derive_name(file.file_stem().unwrap_or_default(), remedy).map_err(CliError::from);
     let (Some(manifest), Ok(path)) = (manifest, file.canonicalize()) else {
         return own_name().map(ScriptTarget::Standalone);
     };

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::{ProjectError, commands::init::project::is_word, package::python::PythonProject};
+use crate::{ProjectError, init::project::is_word, package::python::PythonProject};
 
 /// Names of the list for a server, the likeliest first.
 const FOR_PRODUCTION: [&str; 6] = ["production", "prod", "requirements", "base", "common", "main"];
