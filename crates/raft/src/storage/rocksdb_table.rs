@@ -40,6 +40,9 @@ const MAX_HEADROOM_BYTES: u64 = 32 << 20;
 /// How often a write is tried again while RocksDB's flushes are behind.
 const STALL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// The time after a failed compaction, which doubles.
+const COMPACTION_PAUSES: Range<Duration> = Duration::from_secs(5)..Duration::from_secs(300);
+
 /// Reading ahead ends at this many deleted rows.
 const MAX_SKIPPED_AHEAD: u64 = 512;
 
@@ -89,7 +92,8 @@ impl TableStore for RocksDbTables {
         // A name is never used twice: a reader may still have the table of a deleted replica open.
         let name = RequestId::new().0.to_string();
         let options = self.options()?;
-        let db = DB::open(&options, self.path(&name)).map_err(to_io_error)?;
+        let path = self.path(&name);
+        let db = DB::open(&options, &path).inspect_err(|_| delete_directory(&path)).map_err(to_io_error)?;
         let table = self.table(name, db, options, false);
         sync_dir(&self.dir)?;
         Ok(table)
@@ -141,6 +145,18 @@ struct RocksDbTable {
 impl RocksDbTable {
     fn db(&self) -> &DB {
         self.db.as_ref().expect("it is only taken by drop")
+    }
+
+    /// Returns whether it has succeeded, which RocksDB tells only indirectly.
+    fn try_compact(&self) -> bool {
+        let count_errors = || self.db().property_int_value("rocksdb.background-errors").ok();
+        let errors_before = count_errors();
+        let mut options = CompactOptions::default();
+        // An earlier compaction may have moved deleted rows there, for a reader.
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        self.db().compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
+        // A flush fails while an earlier error still keeps compactions from starting.
+        count_errors() == errors_before && self.db().flush().is_ok()
     }
 
     /// Waits for flushes outside of RocksDB. A writer that waits inside blocks the recovery from a flush that has failed
@@ -199,11 +215,14 @@ impl TableFiles for RocksDbTable {
     }
 
     fn start_compaction(self: Arc<Self>) {
+        let table = Arc::downgrade(&self);
         let compact = move || {
-            let mut options = CompactOptions::default();
-            // An earlier compaction may have moved deleted rows there, for a reader.
-            options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-            self.db().compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
+            let mut pause = COMPACTION_PAUSES.start;
+            while table.upgrade().is_some_and(|table| !table.try_compact()) {
+                warn!(?pause, "compaction failed, and is tried again; check the space on the disk");
+                thread::sleep(pause);
+                pause = COMPACTION_PAUSES.end.min(pause * 2);
+            }
         };
         if let Err(error) = thread::Builder::new().name("raft-compact".to_owned()).spawn(compact) {
             warn!(%error, "space of deleted entries returns only with later writes");
