@@ -16,8 +16,8 @@ from node_process import wait_until
 
 HERE = Path(__file__).parent
 MILLIS = [0.1, 0.3, 1, 10, 200]
-# Enough that a client mostly pauses, although the gateway delays refusals.
-MAX_TENFOLD_CLIENTS = 24_000
+# Fewer than the connections that a gateway accepts with 20,000 open files.
+MAX_TENFOLD_CLIENTS = 8_000
 TENFOLD_SECONDS = 8
 
 NODE_SERVER = """require("node:http").createServer((request, response) => {
@@ -87,8 +87,8 @@ def measure_cell(single: Node, pair: Node, path: str, millis: float) -> Figures:
     figures = beside_flood(single, wrk_flood(url), full_since)
     counts = None
     if millis >= 1:
-        # Until the calls of the flood have ended.
-        wrk(url, 1, 1)
+        # A server still computes the calls that the clients of the flood have abandoned.
+        seconds_until_wanted(single, False, time.monotonic())
         counts = tenfold(url, capacity)
     wrk(url, 1, 1 if millis < 10 else 3)
     capacity = max(capacity, wrk(url, clients, seconds))
