@@ -26,7 +26,7 @@ class Limit:
     mib: int
     offer: Callable[[Trial, int], Awaitable[None]]
     settings: str = ""
-    # False if the kernel takes each response at once, so that a slow client holds nothing.
+    # False if a slow client holds nothing of it: the kernel takes the response, or an instance has a copy.
     has_slow_clients: bool = True
 
 
@@ -35,16 +35,18 @@ LIMITS = {
     "cache-small": Limit(
         64, partial(scenarios.cache_replies, size=8 * KIB), 'tune.sharing.cache-bytes = "64MiB"', has_slow_clients=False
     ),
-    "files": Limit(256, scenarios.download_files),
+    # With the second copy of hot content.
+    "files": Limit(256 + 64, scenarios.download_files),
     "indexes": Limit(256, scenarios.load_indexes, has_slow_clients=False),
-    "function-cache": Limit(32, partial(scenarios.fill_function_caches, functions=1)),
-    "function-caches": Limit(128, partial(scenarios.fill_function_caches, functions=8)),
+    "function-cache": Limit(32, partial(scenarios.fill_function_caches, functions=1), has_slow_clients=False),
+    "function-caches": Limit(128, partial(scenarios.fill_function_caches, functions=8), has_slow_clients=False),
     "history-owner": Limit(128, partial(scenarios.publish_events, measures_gateway=False)),
     "history-gateway": Limit(128, partial(scenarios.publish_events, measures_gateway=True)),
     "instance": Limit(128, partial(scenarios.allocate_memory, per_call=1280 * MIB)),
     "instances": Limit(256, partial(scenarios.allocate_memory, per_call=32 * MIB), 'tune.wasm.memory-total = "256MiB"'),
-    "queue": Limit(64, scenarios.queue_calls),
-    "sql": Limit(64, scenarios.queue_queries, 'tune.wasm.egress.allow-networks = ["127.0.0.1/32"]'),
+    # These two with the limit for bodies that are being received.
+    "queue": Limit(64 + 64, scenarios.queue_calls),
+    "sql": Limit(64 + 32, scenarios.queue_queries, 'tune.wasm.egress.allow-networks = ["127.0.0.1/32"]'),
     "uploads": Limit(64, scenarios.upload_objects, "tune.objects.max-uploads = 128"),
 }
 

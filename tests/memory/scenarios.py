@@ -90,23 +90,20 @@ async def load_indexes(trial: Trial, offered: int) -> None:
 
 
 async def fill_function_caches(trial: Trial, offered: int, functions: int) -> None:
-    """A slow client keeps a call that passes on a stored response."""
-    body = b"x" * 4 * MIB
+    body = b"x" * 256 * KIB
     count = offered // len(body)
     trial.deploy(script_tables(functions))
-    [fast] = await trial.connect(1)
-    slow = await trial.connect(count if trial.is_slow else 0, is_slow=True)
+    [client] = await trial.connect(1)
     for number in range(functions):
-        await fast.call(f"GET /function/script-{number}/")
+        await client.call(f"GET /function/script-{number}/")
     await trial.start_measuring()
 
     hits = 0
     for number in range(count):
         function = f"/function/script-{number % functions}"
-        await fast.call(f"PUT {function}/put/{number}", body)
-        match = f"GET {function}/match/{number}"
-        hits += (await (slow[number].start(match) if slow else fast.call(match))).status == 200
-    require(hits >= count // 20, f"stored responses, not {hits}")
+        await client.call(f"PUT {function}/put/{number}", body)
+        hits += (await client.call(f"GET {function}/match/{number}")).status == 200
+    require(hits == count, f"stored responses, not {hits}")
 
 
 async def publish_events(trial: Trial, offered: int, measures_gateway: bool) -> None:
@@ -171,7 +168,7 @@ async def queue_queries(trial: Trial, offered: int) -> None:
 
 
 async def upload_objects(trial: Trial, offered: int) -> None:
-    body = b"x" * 512 * KIB
+    body = b"x" * MIB
     clients = await trial.connect(offered // len(body), "api")
     await clients[0].call("PUT /v1/objects/files/first", body)
     await trial.start_measuring()

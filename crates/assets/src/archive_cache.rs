@@ -17,6 +17,7 @@ use quick_cache::{
     DefaultHashBuilder, OptionsBuilder, Weighter,
     sync::{Cache, DefaultLifecycle},
 };
+use tokio::sync::Semaphore;
 
 use crate::{
     archive::{ArchiveIndex, Extent, TRAILER_BYTES, locate_index},
@@ -29,8 +30,11 @@ pub(crate) const BLOCK_BYTES: u64 = MAX_RANGE_BYTES;
 pub(crate) const CONTENT_CACHE_BYTES: u64 = 256 << 20;
 const INDEX_CACHE_BYTES: u64 = 256 << 20;
 
-/// An estimate of what a site takes in memory for each byte of its index.
-const MEMORY_PER_INDEX_BYTE: u64 = 5;
+/// Larger indexes are loaded one at a time, because each takes several times its size meanwhile.
+const SMALL_INDEX_BYTES: u64 = 256 << 10;
+
+/// Maximum number of blocks that are being read. They are in memory before the cache counts them.
+const MAX_BLOCK_READS: usize = 16;
 
 /// An estimate of what a cache takes for an entry, beside its content.
 const ENTRY_BYTES: u64 = 256;
@@ -38,19 +42,13 @@ const ENTRY_BYTES: u64 = 256;
 /// The number of entries for which a cache remembers evicted keys.
 const EXPECTED_ENTRIES: usize = 4_096;
 
-#[derive(Clone)]
-struct LoadedSite {
-    site: Arc<Site>,
-    memory_bytes: u64,
-}
-
 /// Weighs entries by their memory.
 #[derive(Clone)]
 struct MemoryWeighter;
 
-impl<K> Weighter<K, LoadedSite> for MemoryWeighter {
-    fn weight(&self, _: &K, loaded: &LoadedSite) -> u64 {
-        loaded.memory_bytes + ENTRY_BYTES
+impl<K> Weighter<K, Arc<Site>> for MemoryWeighter {
+    fn weight(&self, _: &K, site: &Arc<Site>) -> u64 {
+        site.memory_bytes + ENTRY_BYTES
     }
 }
 
@@ -63,9 +61,11 @@ impl<K> Weighter<K, Arc<CachedBuffer>> for MemoryWeighter {
 pub(crate) struct ArchiveCache {
     pub(crate) artifacts: Arc<dyn ArtifactStore>,
     pub(crate) sendfile: Arc<SendfileCache>,
-    sites: Cache<Digest, LoadedSite, MemoryWeighter>,
+    sites: Cache<Digest, Arc<Site>, MemoryWeighter>,
     blocks: Cache<(Digest, Extent), Arc<CachedBuffer>, MemoryWeighter>,
     budget: Arc<CacheBudget>,
+    large_index_loads: Semaphore,
+    block_reads: Semaphore,
     read_bytes: Counter,
 }
 
@@ -74,7 +74,16 @@ impl ArchiveCache {
         let sites = new_cache(INDEX_CACHE_BYTES);
         let blocks = new_cache(content_bytes);
         let budget = CacheBudget::new(content_bytes);
-        Arc::new(Self { artifacts, sendfile: Arc::default(), sites, blocks, budget, read_bytes })
+        Arc::new(Self {
+            artifacts,
+            sendfile: Arc::default(),
+            sites,
+            blocks,
+            budget,
+            large_index_loads: Semaphore::new(1),
+            block_reads: Semaphore::new(MAX_BLOCK_READS),
+            read_bytes,
+        })
     }
 
     /// # Errors
@@ -83,11 +92,11 @@ impl ArchiveCache {
         if let Some(site) = self.loaded_site(archive) {
             return Ok(site);
         }
-        Ok(Box::pin(self.sites.get_or_insert_async(&archive.digest, self.load_site(archive))).await?.site)
+        Box::pin(self.sites.get_or_insert_async(&archive.digest, self.load_site(archive))).await
     }
 
     pub(crate) fn loaded_site(&self, archive: ArtifactRef) -> Option<Arc<Site>> {
-        Some(self.sites.get(&archive.digest)?.site)
+        self.sites.get(&archive.digest)
     }
 
     /// A range of a file, if it is empty, or lies in the file's first block and that is in memory and can be lent.
@@ -99,12 +108,13 @@ impl ArchiveCache {
         self.blocks.get(&(archive.digest, block))?.lend(range.start as usize..range.end as usize)
     }
 
-    async fn load_site(&self, archive: ArtifactRef) -> Result<LoadedSite, ArtifactError> {
+    async fn load_site(&self, archive: ArtifactRef) -> Result<Arc<Site>, ArtifactError> {
         let invalid = |why: String| ArtifactError::Rejected(format!("assets: {why}"));
         let trailer = self.read(archive, archive.size.saturating_sub(TRAILER_BYTES)..archive.size).await?;
         let extent = locate_index(&trailer, archive.size);
         let extent = extent.ok_or_else(|| invalid("the artifact is not an archive of static files".to_owned()))?;
-        let mut json = Vec::new();
+        let _turn = if extent.size > SMALL_INDEX_BYTES { self.large_index_loads.acquire().await.ok() } else { None };
+        let mut json = Vec::with_capacity(extent.size as usize);
         while (json.len() as u64) < extent.size {
             json.extend_from_slice(&self.read(archive, block_at(extent, json.len() as u64).range()).await?);
         }
@@ -115,7 +125,7 @@ impl ArchiveCache {
         };
         let site = tokio::task::spawn_blocking(parse).await;
         let site = site.map_err(|error| ArtifactError::Internal(error.to_string()))?.map_err(invalid)?;
-        Ok(LoadedSite { site: Arc::new(site), memory_bytes: extent.size * MEMORY_PER_INDEX_BYTE })
+        Ok(Arc::new(site))
     }
 
     /// A range of a file as a body. Its first block is read now, so that a lost archive gives an error status.
@@ -166,6 +176,7 @@ impl ArchiveCache {
     }
 
     async fn load_block(&self, archive: ArtifactRef, block: Extent) -> Result<Arc<CachedBuffer>, ArtifactError> {
+        let _turn = self.block_reads.acquire().await;
         let content = self.sendfile.register(self.read(archive, block.range()).await?);
         Ok(CachedBuffer::new(content, &self.budget))
     }

@@ -17,6 +17,10 @@ use crate::{
 /// Maximum number of patterns in `function-first`.
 const MAX_FUNCTION_PATTERNS: usize = 100;
 
+/// Estimates of the memory of a compiled rule for each byte of its text, and of a header value of a file.
+const MEMORY_PER_RULE_BYTE: usize = 16;
+const VALUE_BYTES: usize = 64;
+
 /// An invalid rule or entry of a site, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{location}: {reason}")]
@@ -47,6 +51,8 @@ pub(crate) struct Site {
     function_paths: Vec<PathPattern>,
     function_exceptions: Vec<PathPattern>,
     files: HashMap<String, SiteFile, DefaultHashBuilder>,
+    /// An estimate.
+    pub(crate) memory_bytes: u64,
 }
 
 /// A file, with the header values that its responses share.
@@ -77,6 +83,7 @@ impl Site {
             function_paths: Vec::new(),
             function_exceptions: Vec::new(),
             files: HashMap::with_capacity_and_hasher(index.files.len(), DefaultHashBuilder::default()),
+            memory_bytes: estimate_memory(&index) as u64,
             options: index.options,
         };
         site.compile_function_first().map_err(|reason| RuleError { location: "function-first".to_owned(), reason })?;
@@ -136,6 +143,16 @@ impl Site {
         let matches = |patterns: &[PathPattern]| patterns.iter().any(|pattern| pattern.matches(path));
         matches(&self.function_paths) && !matches(&self.function_exceptions)
     }
+}
+
+fn estimate_memory(index: &ArchiveIndex) -> usize {
+    let table = (index.files.len() * 8 / 7).next_power_of_two() * size_of::<(String, SiteFile)>();
+    let files = index.files.iter().map(|(path, file)| {
+        let values = 2 + usize::from(file.brotli.is_some()) + usize::from(file.gzip.is_some());
+        2 * path.len() + values * (VALUE_BYTES + file.tag.len())
+    });
+    let ignored: usize = index.ignored.iter().flat_map(|file| &file.rules).map(String::len).sum();
+    table + files.sum::<usize>() + (index.headers.len() + index.redirects.len() + ignored) * MEMORY_PER_RULE_BYTE
 }
 
 impl SiteFile {

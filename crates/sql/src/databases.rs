@@ -1,5 +1,6 @@
 //! All databases, as one node reaches them: through its own pool, or in one hop through that of a voter.
 
+mod body_reader; // bounds the memory of requests that are being received
 mod claims; // this node's share, without overlapping that of another node
 mod http_api; // requests and responses
 
@@ -54,6 +55,7 @@ pub struct Databases {
     peers: Arc<dyn PoolPeers>,
     traces: Option<Arc<dyn RequestSink>>,
     connector: Connector,
+    bodies: body_reader::BodyReader,
     runtime: Handle,
     members: Mutex<Arc<Members>>,
     /// By name and secret: the migrations of a release that changes the secret go to the new server.
@@ -91,6 +93,7 @@ impl Databases {
             peers,
             traces,
             connector: Connector::new(hosts, tls),
+            bodies: body_reader::BodyReader::new(),
             runtime: Handle::current(),
             members: Mutex::default(),
             entries: Mutex::default(),

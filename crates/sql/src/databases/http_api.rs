@@ -8,10 +8,8 @@ use onrush_invoke::{Body, Deadline, ParentCall};
 use onrush_types::{Code, DatabaseName, FunctionName, FunctionSpec, Limits};
 use tokio::time::Instant;
 
-use super::Databases;
-use crate::{
-    Caller, MAX_BYTES, RequestRecord, SqlError, SqlRequest, error::json_response, request_json::parse_request,
-};
+use super::{Databases, body_reader::BodyReader};
+use crate::{Caller, RequestRecord, SqlError, SqlRequest, error::json_response, request_json::parse_request};
 
 const PATH: &str = "/v1/sql";
 
@@ -44,7 +42,7 @@ impl Databases {
         let (head, body) = request.into_parts();
         let deadline = Deadline::after(Limits::default().timeout);
         let outcome = async {
-            let request = read_request(&head, body, deadline).await?;
+            let request = read_request(&self.bodies, &head, body, deadline).await?;
             self.execute(&self.find(name)?, Caller::Operator, request, deadline).await
         };
         respond(&head.headers, outcome.await)
@@ -65,7 +63,7 @@ impl Databases {
         let deadline = deadline.unwrap_or_else(|| Deadline::after(spec.limits.timeout));
         let deadline = Deadline::at(deadline.instant() - RESPONSE_TIME.min(deadline.remaining() / 10));
 
-        let request = Arc::new(read_request(head, body, deadline).await?);
+        let request = Arc::new(read_request(&self.bodies, head, body, deadline).await?);
         let outcome =
             self.execute_shared(&database, &Caller::Function(function.name.clone()), &request, deadline).await;
         if let Some(traces) = &self.traces
@@ -97,13 +95,18 @@ fn listed_database(function: &FunctionName, spec: &FunctionSpec, head: &Parts) -
     Ok(DatabaseName::new(function.namespace.clone(), listed.ok_or_else(forbidden)?))
 }
 
-async fn read_request(head: &Parts, body: Body, deadline: Deadline) -> Result<SqlRequest, SqlError> {
+async fn read_request(
+    bodies: &BodyReader,
+    head: &Parts,
+    body: Body,
+    deadline: Deadline,
+) -> Result<SqlRequest, SqlError> {
     if head.method != Method::POST {
         return Err(SqlError::bad_request(format!("expected POST, not {}", head.method)));
     }
     let too_slow = |_| SqlError::new(Code::DeadlineExceeded, "the request's body did not arrive before the deadline");
-    let body = deadline.bound(body.collect(MAX_BYTES)).await.map_err(too_slow)?;
-    parse_request(&head.headers, &body.map_err(|error| SqlError::new(error.code, error.message))?)
+    let body = deadline.bound(bodies.read(body)).await.map_err(too_slow)??;
+    parse_request(&head.headers, &body)
 }
 
 fn respond(request_headers: &HeaderMap, outcome: Result<Bytes, SqlError>) -> Response<Body> {
