@@ -56,7 +56,7 @@ impl PythonSources {
         let pinned = files.pinned_version()?.and_then(|pin| pin.minor);
         Ok(Self {
             modules: read_modules(directory),
-            requirements: files.list_dependencies()?,
+            requirements: files.list_dependencies()?.into_iter().filter(Requirement::may_apply_on_linux).collect(),
             has_dependency_list: files.has_dependency_list()?,
             paste_file: ["production.ini", "development.ini"].into_iter().find(|name| {
                 let text = read_text(&directory.join(name));
@@ -146,10 +146,11 @@ impl PythonSources {
     fn find_application(&self) -> Option<Application<'_>> {
         // Django has both, and its WSGI application needs no further package.
         let prefers_asgi = self.find_asgi_server().is_some() && !self.lists("gunicorn");
-        self.modules.iter().filter_map(Application::find).min_by_key(|application| {
+        let found = self.modules.iter().filter_map(Application::find).min_by_key(|application| {
             let is_django = application.kind == "Django";
             (!is_django, is_django && (application.interface == Interface::Asgi) != prefers_asgi)
-        })
+        })?;
+        self.modules.iter().find_map(|module| found.find_product(module)).or(Some(found))
     }
 
     /// `pserve` would need the project itself installed, and would not listen on `$PORT`.

@@ -61,11 +61,21 @@ pub(crate) fn check_environment(environment: Option<&str>) -> Result<(), String>
     }
 }
 
+/// Dates become text, as they do in Wrangler's JSON.
+fn to_json(value: toml::Value) -> Value {
+    match value {
+        toml::Value::Datetime(date) => date.to_string().into(),
+        toml::Value::Array(items) => items.into_iter().map(to_json).collect(),
+        toml::Value::Table(table) => table.into_iter().map(|(key, value)| (key, to_json(value))).collect(),
+        other => json!(other),
+    }
+}
+
 impl WranglerFile {
     /// The path says whether the text is TOML, and where `package.json` is.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, String> {
         let document: Value = if path.extension().is_some_and(|extension| extension == "toml") {
-            toml::from_str(text).map_err(|error| error.to_string())?
+            to_json(toml::from_str(text).map_err(|error| error.to_string())?)
         } else {
             onrush_js_bundle::parse_jsonc(text).map_err(|error| error.to_string())?
         };

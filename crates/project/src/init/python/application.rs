@@ -73,6 +73,19 @@ impl<'a> Application<'a> {
         }
     }
 
+    /// The object that a module creates with this factory. That module may pass settings, and add routes.
+    pub(super) fn find_product(&self, module: &'a PythonModule) -> Option<Self> {
+        let outline = &module.outline;
+        let is_product = |variable: &&Assignment| {
+            USUAL_NAMES.contains(&&*variable.target)
+                && variable.value.calls().iter().any(|call| outline.is_call_of(call, &self.object))
+        };
+        // Workers and scripts create an application only to enter its context.
+        let is_server = module.is_usual() || !outline.mentions("app_context");
+        let product = outline.variables().find(is_product).filter(|_| self.is_factory && is_server)?;
+        Some(Self { module, object: product.target.clone(), is_factory: false, ..*self })
+    }
+
     /// The variable `app` or `application` of a usual module, whatever creates it.
     pub(super) fn find_unknown(module: &'a PythonModule, interface: Interface) -> Option<Self> {
         let object = find_usual_variable(&module.outline).filter(|_| module.is_usual())?;

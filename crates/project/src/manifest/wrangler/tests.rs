@@ -98,6 +98,12 @@ fn what_cannot_work_is_named() {
 }
 
 #[test]
+fn a_date_is_text() {
+    let manifest = read("wrangler.toml", "name = 'a'\nmain = 'a.js'\nvars.SINCE = 2024-01-01", None).unwrap();
+    assert_eq!(manifest.functions.values().next().unwrap().environment["SINCE"], "2024-01-01");
+}
+
+#[test]
 fn a_value_of_another_type_is_refused_with_its_key() {
     let consumer = |retries: &str| format!("queues.consumers = [{{ queue = 'a', max_retries = {retries} }}]");
     let read = |line: &str| read("wrangler.toml", &format!("name = 'a'\nmain = 'a.js'\n{line}"), None);

@@ -3,11 +3,13 @@
 use std::{convert::Infallible, fmt, path::Path};
 
 use pep440_rs::{Operator, Version, VersionSpecifier, VersionSpecifiers};
-use pep508_rs::{PackageName, Pep508Url, VersionOrUrl};
+use pep508_rs::{MarkerTree, PackageName, Pep508Url, VersionOrUrl};
 use toml::Value;
 use url::Url;
 
 use crate::ProjectError;
+
+const LINUX: &str = "sys_platform == 'linux' and platform_system == 'Linux' and os_name == 'posix'";
 
 /// A dependency that a project declares or locks.
 #[derive(Debug, Clone, Default)]
@@ -63,6 +65,12 @@ impl Requirement {
         let line = line.split(" --").next().unwrap_or_default();
         let name = line.split(['<', '>', '=', '!', '~', ';']).next().unwrap_or_default();
         Self::parse(line).or_else(|_| Self::parse(name)).unwrap_or_default()
+    }
+
+    pub(crate) fn may_apply_on_linux(&self) -> bool {
+        let is_impossible =
+            |marker| format!("({marker}) and {LINUX}").parse().is_ok_and(|it: MarkerTree| it.is_false());
+        !self.markers.iter().any(is_impossible)
     }
 
     /// The version after `==`.
