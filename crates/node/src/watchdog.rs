@@ -2,7 +2,7 @@
 
 pub(crate) mod tasks; // their names, and what operators can do
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use metrics::{describe_gauge, gauge};
 use onrush_catalog_raft::Consensus;
@@ -10,7 +10,7 @@ use onrush_kv_raft::GroupHost;
 use onrush_progress::Progress;
 use onrush_types::Stall;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
@@ -19,6 +19,7 @@ use self::tasks::{Task, list_replica_tasks};
 const STALLED: &str = "onrush_node_stalled_seconds";
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_CHECK_DELAY: Duration = Duration::from_secs(5);
 
 /// Errors may contain the response of another service.
 const MAX_ERROR_CHARS: usize = 300;
@@ -49,7 +50,12 @@ impl Watchdog {
         stop: CancellationToken,
     ) -> anyhow::Result<()> {
         describe_gauge!(STALLED, "seconds for which a stalled `task` has made no progress; 0 once it continues");
+        let mut checked_at = Instant::now();
         while stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some() {
+            // After a pause of the whole process, all tasks are late, and get time to continue.
+            if mem::replace(&mut checked_at, Instant::now()).elapsed() > MAX_CHECK_DELAY {
+                continue;
+            }
             let catalog = consensus.sample_progress().map(|replica| ("catalog", replica));
             let replicas = catalog.into_iter().chain(groups.sample_progress());
             let mut tasks: Vec<_> = replicas.flat_map(|(group, replica)| list_replica_tasks(group, replica)).collect();
