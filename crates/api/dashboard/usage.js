@@ -11,7 +11,9 @@ const FIGURES = [
   {
     title: "Running",
     format: ({ running_calls, oldest_call_ms }) =>
-      running_calls && oldest_call_ms ? `${running_calls}, oldest ${duration(oldest_call_ms)}` : `${running_calls}`,
+      running_calls && oldest_call_ms
+        ? `${running_calls}, oldest ${duration(oldest_call_ms).replaceAll(" ", "\u00a0")}`
+        : `${running_calls}`,
   },
 ];
 
@@ -26,7 +28,7 @@ const figure = (name, format) =>
 export const usageColumns = (nameOf) =>
   FIGURES.map(({ title, format }) => ({
     title,
-    class: "number minor",
+    class: "number minor wrapping",
     cell: (/** @type {Row} */ row) => figure(nameOf(row), format),
   }));
 

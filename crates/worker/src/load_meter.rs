@@ -41,7 +41,7 @@ struct LoadSamples {
     /// The cores that the node may use, or its slots if it has fewer.
     cores: f64,
     node: VecDeque<f64>,
-    /// `None` while the function was idle.
+    /// `None` while the function had neither calls nor processes.
     functions: HashMap<FunctionName, VecDeque<Option<FunctionLoad>>>,
 }
 
@@ -92,7 +92,8 @@ impl LoadMeter {
         let nanos: u64 = function.kinds().map(|kind| kind.unsampled_compute.swap(0, Ordering::Relaxed)).sum();
         let refused_kinds = function.kinds().filter(|kind| kind.was_refused.swap(false, Ordering::Relaxed)).count();
         let running = function.running.get();
-        if nanos == 0 && running == 0 && refused_kinds == 0 {
+        let has_processes = usage.processes.is_some() && usage.memory_bytes > 0;
+        if nanos == 0 && running == 0 && refused_kinds == 0 && !has_processes {
             return None;
         }
 
