@@ -143,7 +143,7 @@ async def upload(trial: Trial, clients: list[Client], target: str, body: bytes) 
         client.send(target.format(number), body, withheld=len(body) // 16 if trial.is_slow else 0)
         await asyncio.sleep(0)
     statuses = await count_statuses(clients, REFUSAL_SECONDS)
-    require(statuses[None] or statuses[200] or statuses[201], f"accepted requests among {statuses}")
+    require(statuses[None] or statuses[200] or statuses[204], f"accepted requests among {statuses}")
     require(trial.is_slow or statuses[503], f"refusals among {statuses}")
 
 
