@@ -93,7 +93,9 @@ async fn try_start(original: &Path, entry: &Path, damage: Damage) -> Option<bool
         if log.lines().any(|line| line.starts_with("error:")) {
             return Ok(false);
         }
-        let ready = cluster.http.get(format!("{api}/readyz")).send().await;
+        // The node closes its connections when it becomes ready, so none is kept for the next poll.
+        let request = cluster.http.get(format!("{api}/readyz")).header("connection", "close");
+        let ready = request.timeout(TIMEOUT / 6).send().await;
         if ready.is_ok_and(|reply| reply.status() == 200) { Ok(true) } else { Err(log) }
     };
     if !wait::until(&case, TIMEOUT, outcome).await.0 {
