@@ -1,6 +1,6 @@
 //! A user's project on this machine: its manifest, and the packages of its code.
 //!
-//! Knows: manifests, also Spin's and Wrangler's; the usual kinds of projects; which files belong into a package.
+//! Knows: the manifests of Onrush, Spin and Wrangler, common project layouts, and which files a package contains.
 //! Does not know: clusters, flags, and the terminal. What users should read is a [`Note`] or a [`ProjectError`].
 #![warn(clippy::print_stderr, reason = "the caller decides where notes go")]
 pub mod artifact; // wasm files and bundles

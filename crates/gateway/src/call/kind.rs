@@ -15,7 +15,7 @@ use crate::{
     call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers, reply_body::StreamLimit,
 };
 
-/// Holding a client for a channel is no kind: the reply of any of these can ask for it.
+/// How a call is served. A reply of any kind can also subscribe its client to a channel.
 pub(super) enum CallKind<'g> {
     /// A static file, or a stored or shared reply. No code runs.
     Ready(Reply, StreamLimit),
