@@ -9,8 +9,8 @@
 #   1. a Rust whose wasm32-wasip2 target is installed (`rustup target add wasm32-wasip2`);
 #   2. Debian's own Rust, which compiles the standard library from its source:
 #      apt-get install -y --no-install-recommends rustc-web cargo-web rust-web-src wasi-libc lld
-# Guests in C take clang and lld. The image service has a library in C, which takes clang and wasi-libc. The
-# JavaScript engine (crates/js/engine) takes clang-19, llvm-19, lld-19 and patch.
+# Guests in C take clang and lld. The JavaScript engine (crates/js/engine) takes clang-19, llvm-19, lld-19 and patch.
+# The picture component (crates/pictures/component) and the image service also take wasi-libc and libsimde-dev.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -32,10 +32,10 @@ while (($#)); do
   esac
 done
 
-# Where a guest's source is: an example, one of the guests that only tests use, or the JavaScript engine.
+# Where a guest's source is: an example, one of the guests that only tests use, or a built-in component.
 folder_of() {
   local dir
-  for dir in "$here/$1" "$root/tests/guests/$1" "$root/crates/js/$1"; do
+  for dir in "$here/$1" "$root/tests/guests/$1" "$root"/crates/{js,pictures}/"$1"; do
     [[ -f $dir/Cargo.toml || -f $dir/build.sh ]] && { echo "$dir"; return; }
   done
   die "no guest is called '$1'; there are: $(all_names | tr '\n' ' ')"
@@ -43,7 +43,8 @@ folder_of() {
 
 all_names() {
   local manifest
-  for manifest in "$here"/*/Cargo.toml "$root"/tests/guests/*/{Cargo.toml,build.sh} "$root"/crates/js/*/Cargo.toml; do
+  for manifest in "$here"/*/Cargo.toml "$root"/tests/guests/*/{Cargo.toml,build.sh} \
+    "$root"/crates/{js,pictures}/*/Cargo.toml; do
     if [[ -f $manifest ]]; then basename "$(dirname "$manifest")"; fi
   done
 }
@@ -51,10 +52,12 @@ all_names() {
 # digest_of NAME: one digest of a guest's source and of its component in "prebuilt". NAME.digest keeps it.
 digest_of() (
   cd "$(folder_of "$1")"
+  folders=(.)
+  [[ $1 != image-service ]] || folders+=(../../crates/pictures/component/files)
   {
-    find . -name target -prune -o -type f \( -name '*.rs' -o -name 'Cargo.*' -o -name config.toml -o -name build.sh \
+    find "${folders[@]}" -name target -prune -o -type f \( -name '*.rs' -o -name 'Cargo.*' -o -name config.toml -o -name build.sh \
       -o -name '*.wit' -o -name '*.c' -o -name '*.h' -o -name '*.ttf' -o -path './page/*' -o -path './quickjs/*' \
-      -o -name '*.bin' \) -print | LC_ALL=C sort
+      -o -name '*.bin' -o -name '*.icc' -o -name clang.sh \) -print | LC_ALL=C sort
     echo "../prebuilt/$1.wasm"
     # Guests in C use the world of the Python template.
     [[ -f Cargo.toml ]] || echo ../../../examples/templates/python/wit/function.wit
@@ -127,7 +130,7 @@ for name in "${names[@]}"; do
   fi
   flags=$remap
   # Pictures gain a lot from SIMD, which every engine has; the others would not use it.
-  [[ $name == image || $name == image-service ]] && flags+=" -C target-feature=+simd128"
+  [[ $name == image || $name == image-service || $name == component ]] && flags+=" -C target-feature=+simd128"
   # Its own .cargo/config.toml may choose a leaner target.
   triple=$(sed -n 's/^target = "\(.*\)"/\1/p' "$dir/.cargo/config.toml" 2>/dev/null | head -1) || triple=
   triple=${triple:-wasm32-wasip2}
@@ -137,6 +140,9 @@ for name in "${names[@]}"; do
     path=/usr/lib/llvm-19/bin:$PATH
     # Cargo does not watch the patches of QuickJS, but it watches the flags.
     c_flags=-DPATCHES=$(cat "$dir"/quickjs/* | cksum | cut -d' ' -f1)
+  elif [[ $name == component || $name == image-service ]]; then
+    path=/usr/lib/llvm-19/bin:$PATH
+    c_flags=-DHEADERS=$(cat "$root"/crates/pictures/component/files/libwebp/* | cksum | cut -d' ' -f1)
   fi
   (cd "$dir" && PATH=$path CFLAGS=$c_flags RUSTFLAGS=$flags CARGO_TARGET_DIR=$target \
     "${cargo[@]}" build --quiet --locked --release --target "$triple" ${extra[@]+"${extra[@]}"})

@@ -4,7 +4,7 @@
 #   scripts/release.sh [--binary FILE] [--out DIR] [--fast]     default: builds a static binary; into target/dist
 #   scripts/release.sh --check [--out DIR]                      installs and runs what is in DIR (tests/checks)
 #
-# --fast builds without a profile, trusts the committed JavaScript engine, and compresses less. With both --binary and
+# --fast builds without a profile, trusts the committed components, and compresses less. With both --binary and
 # --check, the packages are made and then checked. The notices describe this checkout, so FILE must be a build of it.
 set -euo pipefail
 umask 022
@@ -115,18 +115,21 @@ TEXT
     "$work/dist/onrush_${deb_version}_$architecture.deb" >/dev/null
 }
 
-# The gate compares only a digest that the committer has written. This shows that the engine came from its source.
-compare_engine() {
-  local rebuilt=$target/rebuilt-engine
-  say "rebuilding the JavaScript engine"
-  "$root/x" guests --out "$rebuilt" engine
-  cmp -s "$rebuilt/engine.wasm" "$root/crates/js/prebuilt/engine.wasm" ||
-    die "crates/js/prebuilt/engine.wasm differs from $rebuilt/engine.wasm, which was built from its source. Other
-versions of the compilers cause that too. To release your own build, run './x guests engine' and commit the result"
+# The gate compares only a digest that the committer has written. This shows that each component came from its source.
+compare_components() {
+  local rebuilt=$target/rebuilt-components file name
+  say "rebuilding the JavaScript engine and the picture component"
+  for file in crates/js/prebuilt/engine.wasm crates/pictures/prebuilt/component.wasm; do
+    name=$(basename "$file" .wasm)
+    "$root/x" guests --out "$rebuilt" "$name"
+    cmp -s "$rebuilt/$name.wasm" "$root/$file" ||
+      die "$file differs from $rebuilt/$name.wasm, which was built from its source. Other
+versions of the compilers cause that too. To release your own build, run './x guests $name' and commit the result"
+  done
 }
 
 make_packages() {
-  [[ -n $binary || -n $fast ]] || compare_engine
+  [[ -n $binary || -n $fast ]] || compare_components
   [[ -n $binary ]] || binary=$("$parts/build-binary.sh" ${fast:+--fast})
   [[ -f $binary && -x $binary ]] || die "$binary is not an executable: without --binary, one is built"
   need_packages "to make packages" binutils dpkg-dev python3

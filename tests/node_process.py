@@ -19,8 +19,9 @@ def wait_until(condition: Callable[[], object], what: str, timeout_seconds: floa
 
 
 def environment(**variables: str) -> dict[str, str]:
-    """The environment without the user's own settings."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("ONRUSH_")}
+    """The environment without the user's own settings. Nodes of the gate share their compiled code."""
+    own = {name for name in os.environ if name.startswith("ONRUSH_")} - {"ONRUSH_CODE_CACHE"}
+    kept = {name: value for name, value in os.environ.items() if name not in own}
     return kept | variables
 
 
@@ -34,6 +35,7 @@ class NodeProcess:
         self.name = name or directory.name
         self.flags = flags
         self.wrapper = wrapper
+        self.isolation = "none"
         self.addresses = {"peer": "127.0.0.1:0"}
         self.process: subprocess.Popen[bytes] | None = None
 
@@ -46,7 +48,7 @@ class NodeProcess:
     def start(self, *flags: str) -> None:
         """Waits until the node is ready."""
         log = self.directory.with_suffix(".log")
-        command = [*self.wrapper, str(self.binary), "start", "--process-isolation", "none"]
+        command = [*self.wrapper, str(self.binary), "start", "--process-isolation", self.isolation]
         command += ["--name", self.name, "--data-dir", str(self.directory)]
         command += ["--gateway", "127.0.0.1:0", "--api", "127.0.0.1:0", "--peer", self.addresses["peer"]]
         with self.directory.with_suffix(".out").open("wb") as stdout, log.open("ab") as stderr:

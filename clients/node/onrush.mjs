@@ -1,5 +1,5 @@
-// Onrush for functions in Node.js 18 or newer: keys, objects, SQL, calls, workflows and channels at `ONRUSH_STATE_URL`.
-// This file has no dependencies; copy it into your project.
+// Onrush for functions in Node.js 18 or newer: keys, objects, SQL, calls, workflows, channels and purges at
+// `ONRUSH_STATE_URL`. This file has no dependencies; copy it into your project.
 
 const DEV_URL = "http://127.0.0.1:7070/v1";
 // A node waits at most this long for a result.
@@ -113,12 +113,8 @@ export class Platform {
 
   /** @param {string} [url] With the API of `onrush dev`, the same code runs outside of a function. */
   constructor(url = process.env.ONRUSH_STATE_URL) {
-    // No fallback to `onrush dev`: a function that lists nothing would work there, and fail in production.
     if (!url) {
-      throw new TypeError(
-        "ONRUSH_STATE_URL is not set: list `stores`, `calls`, `workflows`, `channels` or `databases` in the " +
-          `manifest or, outside of a function, set it to ${DEV_URL} for \`onrush dev\``,
-      );
+      throw new TypeError(`ONRUSH_STATE_URL is not set: outside of a function, use ${DEV_URL} for \`onrush dev\``);
     }
     this.#url = new URL("/v1", url).href;
   }
@@ -227,6 +223,15 @@ export class Platform {
   async publish(channel, body, { latest = false } = {}) {
     const query = { latest: latest ? "true" : undefined };
     return readId(await request("POST", `${this.#url}/channels/${segment(channel)}`, { query, body }));
+  }
+
+  /**
+   * Drops each cached response of the namespace that matches any item, on all nodes.
+   * @param {{urls?: string[], prefixes?: string[], tags?: string[], functions?: string[]}} selection
+   * @returns {Promise<{confirmed: string[], unconfirmed: string[]}>} Nodes. The unconfirmed ones catch up later.
+   */
+  async purge(selection) {
+    return (await request("POST", `${this.#url}/cache/purge`, { body: selection })).json();
   }
 
   /**
@@ -509,12 +514,14 @@ export class ObjectStore {
    * @param {number | string} [options.maxSize] The largest upload: bytes, or text such as `20MB`.
    * @param {string} [options.contentType] The type of an upload, such as `image/*`.
    * @param {Duration} [options.ttl] When an upload expires.
+   * @param {boolean} [options.once] Whether the URL permits only one upload.
    * @param {string} [options.filename] The name under which browsers save a download.
    * @returns {Promise<{url: string, expires: string}>}
    */
-  async sign(key, method = "GET", { validFor, maxSize, contentType, ttl, filename } = {}) {
+  async sign(key, method = "GET", { validFor, maxSize, contentType, ttl, once, filename } = {}) {
     const limits = { for: duration(validFor), max: maxSize, type: contentType, ttl: duration(ttl), filename };
-    return (await request("POST", `${this.#url}/${segment(key)}`, { query: { sign: method, ...limits } })).json();
+    const query = { sign: method, ...limits, once: once ? "true" : undefined };
+    return (await request("POST", `${this.#url}/${segment(key)}`, { query })).json();
   }
 }
 

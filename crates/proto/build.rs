@@ -29,6 +29,7 @@ const INTERNAL: &[&str] = &[
     "onrush/internal/v1/stores.proto",
     "onrush/internal/v1/waiting_rooms.proto",
     "onrush/internal/v1/channels.proto",
+    "onrush/internal/v1/purges.proto",
     "onrush/internal/v1/sql.proto",
 ];
 

@@ -21,6 +21,8 @@ declare module "hono" {
   }
 }
 
+declare const __dirname: string;
+
 declare const process: {
   env: Record<string, string | undefined>;
   argv: string[];

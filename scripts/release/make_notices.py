@@ -1,6 +1,6 @@
 """Prints the notices of the software that an onrush binary contains. Packages and images include them.
 
-The crates are those that Cargo links into the binary and into the JavaScript engine, and the texts are their own files.
+The crates are those that Cargo links into the binary and into its components, and the texts are their own files.
 """
 
 import json
@@ -24,9 +24,12 @@ GPL = re.compile(r"\s*GNU (AFFERO )?GENERAL PUBLIC LICENSE")
 INTRODUCTION = """\
 Onrush contains the software below. The source of each crate is at https://crates.io/crates/NAME/VERSION.
 
-Some crates bundle libraries in C or C++, whose notices are among theirs: RocksDB is in librocksdb-sys, and QuickJS and
-wasi-libc are in rquickjs-sys. For a crate without a license file, the list names its authors; the terms of its license
-are those that other crates quote below.
+Some crates bundle libraries in C or C++, whose notices are among theirs: RocksDB is in librocksdb-sys, libwebp in
+libwebp-sys, and QuickJS and wasi-libc are in rquickjs-sys. For a crate without a license file, the list names its
+authors; the terms of its license are those that other crates quote below.
+
+libwebp is compiled with SIMDe (MIT; copyright 2017-2020 Evan Nemerson and others, https://github.com/simd-everywhere).
+Through libjpeg-turbo-rs, this software is based in part on the work of the Independent JPEG Group.
 
 Every binary also contains Rust's standard library (MIT OR Apache-2.0, https://github.com/rust-lang/rust). A static one
 contains the GNU C Library (LGPL-2.1-or-later, https://www.gnu.org/software/libc/), and libstdc++ and libgcc
@@ -97,5 +100,7 @@ def render(crates: set[Crate]) -> str:
 
 if __name__ == "__main__":
     host = subprocess.check_output(["rustc", "--print", "host-tuple"], text=True).strip()
-    found = linked_crates("bin/onrush/Cargo.toml", host) | linked_crates("crates/js/engine/Cargo.toml", "wasm32-wasip2")
+    found = linked_crates("bin/onrush/Cargo.toml", host)
+    for component in ("crates/js/engine", "crates/pictures/component"):
+        found |= linked_crates(f"{component}/Cargo.toml", "wasm32-wasip2")
     sys.stdout.buffer.write(render(found).encode())

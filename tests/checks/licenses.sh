@@ -17,12 +17,12 @@ elif ! deny=$(command -v cargo-deny); then
     skip "cargo-deny could not be installed"
 fi
 
-for manifest in Cargo.toml crates/js/engine/Cargo.toml; do
+for manifest in Cargo.toml crates/js/engine/Cargo.toml crates/pictures/component/Cargo.toml; do
   "$deny" --locked --manifest-path "$manifest" check --config deny.toml licenses sources
 done
 
 use_command python3 "to generate notices" python3
 notices=$(python3 scripts/release/make_notices.py)
-for bundled in rocksdb/LICENSE.leveldb quickjs/LICENSE; do
+for bundled in rocksdb/LICENSE.leveldb quickjs/LICENSE vendor/COPYING; do
   grep -qF "($bundled)" <<<"$notices" || { echo "the notices lack $bundled" >&2; exit 1; }
 done

@@ -576,6 +576,28 @@ def requests_are_shown_by_route_status_and_cache_result(ui: Dashboard) -> None:
 
 
 @test
+def a_cached_response_is_purged(ui: Dashboard) -> None:
+    def is_hit() -> bool:
+        client = ui.api.connect_to_gateway()
+        client.request("GET", "/purged")
+        status = client.getresponse().headers["cache-status"]
+        client.close()
+        return "hit" in status
+
+    ui.api.deploy_hello("poster", idempotent=True)
+    route = {"path": "/purged", "function": "poster", "filters": [{"use": "public"}, {"use": "cache", "ttl": "10m"}]}
+    ui.api.send("PUT", "namespaces/default/routes/purged", route)
+    ui.go("routes")
+    assert [is_hit(), is_hit()] == [False, True]
+
+    ui.field("Value").fill("/purged")
+    ui.press("Purge")
+    expect(ui.page.locator("#notice")).to_contain_text("Purged on all nodes.")
+    assert not is_hit()
+    ui.api.send("DELETE", f"{FUNCTIONS}/poster?with_routes=true")
+
+
+@test
 def held_connections_are_shown_by_function(ui: Dashboard) -> None:
     orders = ui.api.send("GET", f"{FUNCTIONS}/orders")
     code = {name: orders[name] for name in ["digest", "size", "runtime", "http"]}
@@ -590,6 +612,23 @@ def held_connections_are_shown_by_function(ui: Dashboard) -> None:
             expect(ui.card("Channels").get_by_role("cell")).to_have_text(["ticker", "1"])
         client.close()
     expect(ui.card("Channels")).to_be_hidden()
+
+
+@test
+def a_script_that_computes_is_pointed_to_v8(ui: Dashboard) -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        script = Path(folder, "sums.js")
+        script.write_text("export default () => { let n = 0; while (n < 5e6) n++; return new Response(n) }")
+        subprocess.run([ui.onrush, "deploy", str(script)], check=True, capture_output=True, cwd=folder)
+    ui.go("functions/sums")
+    expect(ui.card("Settings")).to_contain_text("snapshot")
+    advice = ui.page.get_by_text("spends its time computing")
+    expect(advice).to_be_hidden()
+    deadline = time.monotonic() + 30
+    while not advice.is_visible():
+        assert time.monotonic() < deadline
+        ui.api.send("POST", f"{FUNCTIONS}/sums/invoke", b"")
+    ui.api.send("DELETE", f"{FUNCTIONS}/sums")
 
 
 @test

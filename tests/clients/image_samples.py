@@ -1,4 +1,4 @@
-"""Generates the files that image_service.py uploads."""
+"""Generates the files that the tests of the image service and of the picture component send."""
 
 import io
 import struct
@@ -12,6 +12,9 @@ ROOT = Path(__file__).resolve().parents[2]
 PHOTO = ROOT / "examples/image/sample.jpg"
 # Files that Pillow cannot write. All show one pattern.
 PATTERNS = ROOT / "examples/image-service/samples"
+JPEG_PATTERNS = ROOT / "crates/pictures/component/files/samples"
+# What CMYK without a profile stands for.
+PRESS = JPEG_PATTERNS.parent / "press.icc"
 
 
 def save(picture: Image.Image, kind: str, **options: Any) -> bytes:
@@ -118,7 +121,7 @@ def unusual_pictures() -> dict[str, bytes]:
     """Files that only have to be read as Pillow reads them."""
     picture = photo()
     xmp, tags = '<rdf:Description tiff:Orientation="8"/>', exif(6).tobytes()
-    files = {path.name: path.read_bytes() for path in PATTERNS.glob("sampling-*.jpg") if "2-and-4" not in path.name}
+    files = {path.name: path.read_bytes() for path in JPEG_PATTERNS.glob("sampling-*.jpg")}
     return files | {
         "prefix.webp": webp_with_exif_prefix(picture),
         "xmp.webp": save(picture, "WEBP", lossless=True, xmp=xmp.encode()),

@@ -75,7 +75,7 @@ class Source:
         opened = Image.open(io.BytesIO(file))
         pixels, profile = ImageOps.exif_transpose(opened), opened.info.get("icc_profile")
         if opened.mode == "CMYK":
-            pixels, profile = convert_profile(pixels, profile, None), None
+            pixels, profile = convert_profile(pixels, profile or samples.PRESS.read_bytes(), None), None
         return Source(service.upload(name, file), pixels.convert("RGBA"), profile, str(opened.format))
 
     def compare(self, label: str, found: Image.Image, expected: Image.Image, least: float) -> None:
@@ -218,7 +218,7 @@ def check_unusual_pictures(service: Service) -> None:
         file = samples.save(samples.photo(), "JPEG", progressive=is_progressive)
         check("no-end-marker.jpg", file[:-2], file)
     heic = (samples.PATTERNS / "tiles.heic").read_bytes()
-    check("tiles.heic", heic, (samples.PATTERNS / "baseline.jpg").read_bytes())
+    check("tiles.heic", heic, (samples.JPEG_PATTERNS / "baseline.jpg").read_bytes())
     assert service.picture(service.upload("tiles.heic", heic), THUMBNAIL, width=30).format == "JPEG"
 
 

@@ -1,6 +1,7 @@
 //! One application from the laptop to production: releases, environments, calls between functions, logs, certificates.
 
 mod assets;
+mod cache;
 mod certificates;
 mod channels;
 mod dev_database;

@@ -22,6 +22,7 @@ mod machines;
 mod membership;
 mod monitoring;
 mod objects;
+mod pictures;
 mod private_cluster;
 mod process_isolation;
 mod programs;
@@ -38,7 +39,9 @@ mod templates;
 mod tokens;
 mod triggers;
 mod upgrade;
+mod v8_engine;
 mod watch;
+mod workers;
 mod workflows;
 
 const EXE: &str = env!("CARGO_BIN_EXE_onrush");

@@ -1,6 +1,7 @@
 //! Projects that were not written for Onrush: Lambda handlers, servers with sessions, and what they expect of Linux.
 
 mod dependencies;
+mod frameworks;
 mod hosts;
 mod scratch;
 

@@ -145,7 +145,8 @@ async fn secrets_reach_only_the_functions_that_name_them() {
         await_reply_with(node, &admin, &["component", "-p", "/env"], &format!("(\"S3_KEY\", \"{FIRST}\")")).await;
         await_reply_with(node, &admin, &["program"], FIRST).await;
     }
-    assert_eq!(onrush(&nodes[2], &admin, &["invoke", "plain", "-p", "/env"]).await.success().trim(), "[]");
+    let plain = onrush(&nodes[2], &admin, &["invoke", "plain", "-p", "/env"]).await.success();
+    assert_eq!(plain.trim(), r#"[("ONRUSH_STATE_URL", "http://state.onrush.internal/v1")]"#);
     let refused = onrush(&nodes[2], &admin, &["secret", "remove", "s3-key"]).await;
     assert!(refused.code == 1 && refused.stderr.contains("component, program"), "{refused:?}");
 

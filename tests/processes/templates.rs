@@ -244,3 +244,35 @@ async fn a_function_in_typescript() {
     let output = by_flags.current_dir(home.path().join("greeter")).output().await.unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("settings in the manifest are not used"), "{output:?}");
 }
+
+/// The part of Hono that its template uses.
+const HONO: &str = "export class Hono {
+    routes = {};
+    get(path, handle) { this.routes[path] = handle }
+    fetch = (request, env) => this.routes[new URL(request.url).pathname]({
+        env, text: (text) => new Response(text), json: (value) => Response.json(value) });
+}";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tests_of_the_typescript_templates_run_with_their_env() {
+    let home = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(EXE, 1).await;
+    let api = cluster.members[0].api();
+    for template in ["typescript", "hono"] {
+        run_command(home.path(), &[EXE, "new", template, "--template", template]).await.unwrap();
+        let project = home.path().join(template);
+        std::fs::create_dir_all(project.join("node_modules")).unwrap();
+        std::fs::write(project.join("node_modules/hono.js"), HONO).unwrap();
+        let run = async |line: &[&str]| {
+            run_command(&project, &[&[EXE], line, &["--env", "test", "--api", &api]].concat()).await
+        };
+        run(&["up"]).await.unwrap();
+        assert_eq!(run(&["invoke", template]).await.unwrap(), "ok\n");
+
+        let source = std::fs::read_to_string(project.join("index.ts")).unwrap();
+        std::fs::write(project.join("index.ts"), source.replace("\"total\"", "\"other\"")).unwrap();
+        run(&["up"]).await.unwrap();
+        assert!(run(&["invoke", template]).await.is_err());
+        assert!(run(&["logs"]).await.unwrap().contains(r#"expected {"visits":42}, got {"visits":1}"#));
+    }
+}

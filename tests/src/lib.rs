@@ -5,6 +5,7 @@
 pub mod balanced_load; // a constant rate of calls, through a load balancer
 pub mod cluster; // several nodes with the same seed list
 pub mod comparison; // the same requests to two platforms
+pub mod deno; // the executable of the engine `v8`
 pub mod guests; // where compiled functions are
 pub mod load; // a constant number of concurrent calls
 pub mod logged_process; // a child process with a log file

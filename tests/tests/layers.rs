@@ -47,6 +47,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-acme", 3),
     ("onrush-catalog-raft", 3),
     ("onrush-assets", 3),
+    ("onrush-pictures", 3),
     ("onrush-route-table", 3),
     ("onrush-router", 3),
     ("onrush-kv-raft", 3),

@@ -79,6 +79,18 @@ test("a signed upload has its limits", { skip: IS_IN_FUNCTION && "needs the gate
   assert.equal(await (await files.get("a b/ü"))?.text(), "small");
 });
 
+test("a signed upload can be limited to one use", { skip: IS_IN_FUNCTION && "needs the gateway" }, async () => {
+  const { url } = await platform.objects("files").sign("once", "PUT", { once: true });
+  const upload = async () => (await fetch(process.env.ONRUSH_GATEWAY + url, { method: "PUT", body: "a" })).status;
+  assert.deepEqual([await upload(), await upload()], [200, 403]);
+});
+
+test("a purge names the nodes that have confirmed it", async () => {
+  const { confirmed, unconfirmed } = await platform.purge({ tags: ["photo-7"], urls: ["/a"] });
+  assert.ok(confirmed.length > 0 && unconfirmed.length === 0);
+  await assert.rejects(platform.purge({ prefixes: ["/a/*"] }), { code: "bad_request" });
+});
+
 test("the function gets method, path and JSON", async () => {
   const response = await platform.invoke("echo@1", { a: [1] }, { method: "PUT", path: "/a%20b?c=%26" });
   const headers = ["x-echo-method", "x-echo-path", "content-type"].map((name) => response.headers.get(name));
@@ -137,5 +149,5 @@ test("an unlisted target is forbidden in a function", async () => {
 });
 
 test("a missing URL says what to do", () => {
-  assert.throws(() => new Platform(""), /`stores`.*onrush dev/);
+  assert.throws(() => new Platform(""), /outside of a function.*onrush dev/);
 });

@@ -1,16 +1,17 @@
 """What a node's API and `ONRUSH_STATE_URL` have in common: asynchronous calls, workflows, stores and databases."""
 
+import json
 import math
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Self, Unpack
 
 from .database import Database
 from .encoding import Body, Duration, duration, segment, to_bytes, with_content_type, with_query
 from .errors import CallPending, parse_error
 from .keys import KeyStore
-from .models import AsyncCall, Reply, RequestOptions, WorkflowRun, from_document, parse_run
+from .models import AsyncCall, PurgeOutcome, Reply, RequestOptions, WorkflowRun, from_document, parse_run
 from .objects import ObjectStore
 from .transport import Transport
 
@@ -106,6 +107,20 @@ class BaseClient(ABC):
         target = with_query(target, {"latest": "true" if latest else None})
         return str(self._transport.request("POST", target, to_bytes(body), {}).json()["id"])
 
+    def purge(
+        self,
+        *,
+        urls: Sequence[str] = (),
+        prefixes: Sequence[str] = (),
+        tags: Sequence[str] = (),
+        functions: Sequence[str] = (),
+    ) -> PurgeOutcome:
+        """Drops each cached response of the namespace that matches any item, on all nodes."""
+        # Not through `list`, which would split a single string into letters: the node refuses one.
+        body = json.dumps({"urls": urls, "prefixes": prefixes, "tags": tags, "functions": functions}).encode()
+        reply = self._transport.request("POST", self._purge_target(), body, {"content-type": "application/json"})
+        return from_document(PurgeOutcome, reply.json())
+
     def database(self, name: str) -> Database:
         """A PostgreSQL database that a manifest defines."""
         return Database(self._transport, self._full_name(name))
@@ -121,6 +136,10 @@ class BaseClient(ABC):
     @abstractmethod
     def _full_name(self, name: str) -> str:
         """The name of a function or a store, as requests contain it."""
+
+    @abstractmethod
+    def _purge_target(self) -> str:
+        """The path and query of a purge."""
 
     @abstractmethod
     def _workflow_path(self, name: str) -> str:

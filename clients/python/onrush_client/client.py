@@ -140,6 +140,9 @@ class Client(BaseClient):
     def _full_name(self, name: str) -> str:
         return name if "." in name else f"{name}.{self.namespace}"
 
+    def _purge_target(self) -> str:
+        return with_query("/v1/cache/purge", {"namespace": self.namespace})
+
     def _workflow_path(self, name: str) -> str:
         workflow, _, namespace = self._full_name(name).partition(".")
         return f"/v1/namespaces/{segment(namespace)}/workflows/{segment(workflow)}"

@@ -234,6 +234,14 @@ class ObjectInfo:
 
 
 @dataclass(frozen=True)
+class PurgeOutcome:
+    """The nodes that have dropped the entries, and those that will when they are in contact again."""
+
+    confirmed: list[str]
+    unconfirmed: list[str]
+
+
+@dataclass(frozen=True)
 class SignedUrl:
     """`url` is a path with a query, for any gateway of the cluster. `expires` is a time of RFC 3339."""
 

@@ -72,12 +72,13 @@ class ObjectStore:
         max_size: int | str | None = None,
         content_type: str | None = None,
         ttl: Duration | None = None,
+        once: bool = False,
         filename: str | None = None,
     ) -> SignedUrl:
         """A URL that needs no token.
 
         `max_size` (bytes, or `20MB`) and `content_type` (`image/*`) limit uploads, and `ttl` lets them expire.
-        Browsers save a download as `filename`.
+        With `once`, the URL permits only one upload. Browsers save a download as `filename`.
         """
         query = {
             "sign": method,
@@ -85,6 +86,7 @@ class ObjectStore:
             "max": max_size,
             "type": content_type,
             "ttl": duration(ttl),
+            "once": "true" if once else None,
             "filename": filename,
         }
         return from_document(SignedUrl, self._transport.request("POST", self._target(key, query)).json())

@@ -20,12 +20,10 @@ class Platform(BaseClient):
     """
 
     def __init__(self, url: str | None = None, *, timeout: float = 60) -> None:
-        # No fallback to `onrush dev`: a function that lists nothing would work there, and fail in production.
         url = url or os.environ.get("ONRUSH_STATE_URL")
         if not url:
             raise ValueError(
-                "ONRUSH_STATE_URL is not set: list `stores`, `calls`, `workflows` or `databases` in the manifest or, "
-                f"outside of a function, set it to {DEV_URL} for `onrush dev`"
+                f"ONRUSH_STATE_URL is not set: outside of a function, set it to {DEV_URL} for `onrush dev`"
             )
         super().__init__(Transport(url.rstrip("/").removesuffix("/v1"), None, None, timeout))
 
@@ -43,6 +41,9 @@ class Platform(BaseClient):
     def _full_name(self, name: str) -> str:
         # The node adds the function's namespace.
         return name
+
+    def _purge_target(self) -> str:
+        return "/v1/cache/purge"
 
     def _workflow_path(self, name: str) -> str:
         return f"/v1/workflows/{segment(name)}"

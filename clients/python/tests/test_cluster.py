@@ -228,7 +228,8 @@ class Objects(unittest.TestCase):
         store, key, gateway = client.objects("signed"), "a b/ü+?.txt", os.environ["ONRUSH_GATEWAY"]
         https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=os.environ["ONRUSH_CA"]))
         browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
-        upload = store.sign(key, "PUT", valid_for=600, max_size=10, content_type="text/plain")
+        upload = store.sign(key, "PUT", valid_for=600, max_size=10, content_type="text/plain", once=True)
+        self.assertIn("&once=", upload.url)
         browser.open(urllib.request.Request(gateway + upload.url, b"signed", method="PUT")).close()
         with browser.open(gateway + store.sign(key).url) as response:
             self.assertEqual(response.read(), b"signed")
@@ -236,6 +237,14 @@ class Objects(unittest.TestCase):
         with browser.open(gateway + store.sign(key, filename="a.txt").url) as response:
             headers = [response.headers[name] for name in ("content-encoding", "cache-control", "content-disposition")]
             self.assertEqual(headers, ["br", "no-store", 'attachment; filename="a.txt"'])
+
+
+class Caches(unittest.TestCase):
+    def test_a_purge_names_the_nodes_that_have_confirmed_it(self) -> None:
+        outcome = client.purge(functions=["echo"], urls=("/a",))
+        self.assertTrue(outcome.confirmed and not outcome.unconfirmed)
+        self.assertRaises(onrush.NotFound, client.purge, functions=["missing"])
+        self.assertRaises(onrush.BadRequest, client.purge, tags="photo-7")
 
 
 class Access(unittest.TestCase):

@@ -14,6 +14,7 @@
 //! # }
 //! ```
 mod api_client; // the connection, and the gRPC services on it
+mod cache;
 mod calls; // synchronous and asynchronous
 mod channels; // events for subscribers
 mod error; // why a request failed
@@ -29,6 +30,7 @@ pub use reqwest::{Body, Response};
 
 pub use self::{
     api_client::{ApiClient, AuthenticatedChannel, TokenInterceptor},
+    cache::{PurgeOutcome, PurgeSelection},
     calls::post,
     channels::EventOptions,
     error::ClientError,

@@ -55,6 +55,8 @@ pub struct SignedParameters {
     pub filename: Option<String>,
     /// For uploads: the time after which the object is deleted, in whole seconds.
     pub ttl: Option<Duration>,
+    /// For uploads: the URL permits only one.
+    pub once: bool,
 }
 
 /// An object in a list.
@@ -208,7 +210,8 @@ impl ObjectsClient {
 impl SignedParameters {
     fn to_query(&self) -> String {
         let filename = self.filename.iter().map(|name| format!("&filename={}", query_value(name)));
-        filename.chain(self.ttl.map(|ttl| format!("&ttl={}", ttl.as_secs().max(1)))).collect()
+        let ttl = self.ttl.map(|ttl| format!("&ttl={}", ttl.as_secs().max(1)));
+        filename.chain(ttl).chain(self.once.then(|| "&once=true".to_owned())).collect()
     }
 }
 
@@ -233,7 +236,8 @@ mod tests {
         assert_eq!(sign_query(Duration::from_hours(24), &SignOptions::Get), "sign=GET&for=86400");
         let upload = SignOptions::Put { max_size: Some(20_000_000), content_type: Some("image/*".to_owned()) };
         assert_eq!(sign_query(Duration::from_secs(600), &upload), "sign=PUT&for=600&max=20000000&type=image%2F%2A");
-        let parameters = SignedParameters { filename: Some("a&b".to_owned()), ttl: Some(Duration::from_secs(9)) };
-        assert_eq!(parameters.to_query(), "&filename=a%26b&ttl=9");
+        let parameters =
+            SignedParameters { filename: Some("a&b".to_owned()), ttl: Some(Duration::from_secs(9)), once: true };
+        assert_eq!(parameters.to_query(), "&filename=a%26b&ttl=9&once=true");
     }
 }

@@ -155,6 +155,7 @@ interface Version {
   created_ms: number;
   release: number | null;
   runtime: string;
+  engine?: string | null;
   digest: string;
   size: number;
   timeout: string;
@@ -169,6 +170,7 @@ interface Version {
   calls?: string[];
   workflows?: string[];
   databases?: string[];
+  pictures?: Record<string, (string | number)[]>;
   queue?: FlowLimits & { per_key?: FlowLimits };
 }
 interface FlowLimits {

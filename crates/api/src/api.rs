@@ -6,9 +6,11 @@ use axum::{Router, routing::MethodRouter};
 use http::{HeaderMap, Method, Uri};
 use onrush_assets::Assets;
 use onrush_async_calls::CallQueue;
+use onrush_cache::Purges;
 use onrush_catalog::{ArtifactStore, CatalogStore, NodeControl};
 use onrush_channels::Channels;
 use onrush_invoke::Invoke;
+use onrush_pictures::PictureService;
 use onrush_runtime::Runtime;
 use onrush_seams::WallClock;
 use onrush_sql::Databases;
@@ -35,6 +37,8 @@ pub struct ApiDependencies {
     pub artifacts: Arc<dyn ArtifactStore>,
     /// The static files of functions.
     pub assets: Arc<Assets>,
+    /// Serves `env.IMAGES`; with none, the node has no picture service.
+    pub pictures: Option<Arc<PictureService>>,
     /// The stores where functions keep keys and objects.
     pub state: ClusterState,
     /// Reads everything for a backup.
@@ -55,6 +59,8 @@ pub struct ApiDependencies {
     pub channels: Arc<Channels>,
     /// Runs SQL.
     pub databases: Arc<Databases>,
+    /// Drops cached responses.
+    pub purges: Arc<Purges>,
     /// Renders the metrics in Prometheus' text format.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
     /// Whether the node is ready; the error says what it is waiting for.
@@ -122,6 +128,8 @@ pub struct Api {
     pub(crate) object_uploads: Arc<Semaphore>,
     /// Apart from `store_writes`, because a publication may wait for a new owner of its channel.
     pub(crate) publications: Arc<Semaphore>,
+    /// Apart from the others, because a purge waits for nodes that hang.
+    pub(crate) purges: Arc<Semaphore>,
     pub(crate) log_readers: Arc<Semaphore>,
     pub(crate) stats_readers: Arc<Semaphore>,
     pub(crate) reports: ReportCache,
@@ -142,6 +150,7 @@ impl Api {
             store_writes: Arc::new(Semaphore::new(config.max_store_writes)),
             object_uploads: Arc::new(Semaphore::new(config.max_store_writes)),
             publications: Arc::new(Semaphore::new(config.max_store_writes)),
+            purges: Arc::new(Semaphore::new(config.max_store_writes)),
             log_readers: Arc::new(Semaphore::new(config.max_log_readers)),
             stats_readers: Arc::new(Semaphore::new(config.max_stats_readers)),
             reports: ReportCache::new(Arc::clone(&parts.reports)),

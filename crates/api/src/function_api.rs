@@ -8,6 +8,7 @@
 //! | `POST calls?function=NAME` | an asynchronous call |
 //! | `GET calls/ID`, `GET calls/ID/result` | its state and its result; also the result of a run |
 //! | `POST channels/NAME[/PATH]` | publishes an event |
+//! | `POST pictures/OPTIONS`, `POST pictures/info` | a variant of the picture in the body; its format and size |
 //! | `POST sql/NAME` | a statement or a transaction |
 //! | `POST workflows/NAME/runs` | starts a run |
 //! | `GET runs/ID`, `POST runs/ID/signals/NAME` | its state; a signal |
@@ -46,6 +47,7 @@ use crate::{
 
 const FUNCTIONS: &str = "/v1/functions/";
 const ASSETS: &str = "/v1/assets";
+const PICTURES: &str = "/v1/pictures/";
 
 #[async_trait]
 impl Platform for Api {
@@ -57,6 +59,14 @@ impl Platform for Api {
     ) -> http::Response<Body> {
         if Databases::owns_path(request.uri().path()) {
             return self.parts.databases.answer_function(&caller.name, &caller.spec, &parent, request).await;
+        }
+        if let Some(pictures) = &self.parts.pictures
+            && let Some(path) = request.uri().path().strip_prefix(PICTURES).map(str::to_owned)
+        {
+            let response = Box::pin(pictures.answer_function(&caller.name, &caller.spec, &path, request)).await;
+            return response.unwrap_or_else(|error| {
+                ApiError::new(error.code, error.message().to_owned()).into_response().map(request_body)
+            });
         }
         parent.propagate(request.headers_mut());
         let session = FunctionSession { api: self, caller, parent };

@@ -9,6 +9,7 @@ mod artifact;
 mod async_calls;
 mod audit_log;
 mod backup;
+mod cache;
 mod call;
 mod channels;
 mod cluster;

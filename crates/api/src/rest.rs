@@ -4,6 +4,7 @@ mod aliases;
 mod apps;
 pub(crate) mod async_calls;
 mod backup;
+mod cache;
 pub(crate) mod calls;
 pub(crate) mod channels;
 mod cluster;
@@ -47,6 +48,7 @@ pub(crate) fn endpoint_groups() -> Vec<EndpointGroup> {
         group("calls", "Synchronous calls", calls::endpoints()),
         group("async-calls", "Asynchronous calls, queues and dead letters", async_calls::endpoints()),
         group("routes", "Routes and filters", routes::endpoints()),
+        group("cache", "Cached responses", cache::endpoints()),
         group("secrets", "Secrets", secrets::endpoints()),
         group("stores", "Keys and objects", stores::endpoints()),
         group("databases", "PostgreSQL databases and their migrations", databases::endpoints()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use onrush_proto::v1;
-use onrush_types::{ArtifactRef, FunctionSettings, FunctionSpec, to_millis};
+use onrush_types::{ArtifactRef, FunctionSettings, FunctionSpec, Pictures, to_millis};
 
 pub(crate) use self::program::{artifact_from_wire, artifact_to_wire, image_from_wire};
 use self::queue_limits::queue_limits;
@@ -38,6 +38,7 @@ pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
     let duration = |milliseconds| (milliseconds > 0).then(|| Duration::from_millis(milliseconds));
     let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
     FunctionSettings {
+        engine: wire.engine.parse().ok(),
         timeout: duration(wire.timeout_ms),
         memory: (wire.memory_bytes > 0).then_some(ByteSize(wire.memory_bytes)),
         concurrency: Some(wire.concurrency).filter(|calls| *calls > 0),
@@ -69,6 +70,12 @@ pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
         databases: wire.databases,
         warm_up: wire.warm_up,
         fetch_cache: wire.fetch_cache,
+        pictures: wire.pictures.map(|v1::Pictures { widths, qualities, remote, fonts }| Pictures {
+            widths,
+            qualities,
+            remote,
+            fonts,
+        }),
         retries: wire.retries,
         max_age: duration(wire.max_age_ms),
         on_success: non_empty(wire.on_success),
@@ -82,6 +89,7 @@ pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
 pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
     v1::FunctionSpec {
         runtime: spec.runtime_name().to_string(),
+        engine: if spec.engine.is_snapshot() { String::new() } else { spec.engine.to_string() },
         digest: spec.artifact.digest.to_string(),
         size: spec.artifact.size,
         timeout_ms: to_millis(spec.limits.timeout),
@@ -100,6 +108,7 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         databases: spec.databases.clone(),
         warm_up: spec.warm_up.clone(),
         fetch_cache: spec.fetch_cache,
+        pictures: spec.pictures.clone().map(pictures_to_wire),
         assets: spec.assets.map(artifact_to_wire),
         http: spec.process.http,
         instance_concurrency: spec.process.calls.unwrap_or(0),
@@ -125,6 +134,10 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
         on_failure: spec.async_policy.on_failure.clone().unwrap_or_default(),
         annotations: spec.annotations.clone(),
     }
+}
+
+fn pictures_to_wire(Pictures { widths, qualities, remote, fonts }: Pictures) -> v1::Pictures {
+    v1::Pictures { widths, qualities, remote, fonts }
 }
 
 /// The settings from which a spec follows.

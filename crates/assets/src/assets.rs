@@ -21,7 +21,7 @@ use tokio::{
 use crate::{
     MAX_FILES, Requester,
     archive_cache::{ArchiveCache, BLOCK_BYTES, CONTENT_CACHE_BYTES},
-    file_response::{FileHead, file_head},
+    file_response::{FileHead, file_head, request_host},
     hashed_name::has_hashed_name,
     lookup::{Lookup, may_be_page},
     metrics::AssetMetrics,
@@ -116,15 +116,13 @@ impl Assets {
     pub async fn respond(&self, request: FileRequest<'_>) -> Result<Option<Response<Body>>, InvokeError> {
         let has_code = request.requester == Requester::ClientOfCode;
         let is_read = matches!(request.parts.method, Method::GET | Method::HEAD);
-        let response = if has_code && (!is_read || request.parts.headers.contains_key(UPGRADE)) {
+        let response = if has_code && request.parts.headers.contains_key(UPGRADE) {
             None
         } else if is_read {
             let found = self.find_response(request).await.map_err(unreadable)?;
             found.or_else(|| (!has_code).then(|| plain_response(StatusCode::NOT_FOUND)))
         } else {
-            let mut response = plain_response(StatusCode::METHOD_NOT_ALLOWED);
-            response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-            Some(response)
+            self.redirect_write(request).await.or_else(|| (!has_code).then(method_not_allowed))
         };
         Ok(response.inspect(|response| self.metrics.count_response(response.status())))
     }
@@ -144,6 +142,16 @@ impl Assets {
         Some(response.map(|()| body))
     }
 
+    /// The redirect for a method other than `GET` and `HEAD`. With code, only a rule that keeps the method applies.
+    async fn redirect_write(&self, request: FileRequest<'_>) -> Option<Response<Body>> {
+        let site = self.cache.site(request.archive).await.ok()?;
+        let path = decode_path(request.path)?;
+        let rule = site.redirects.find(&path).filter(|rule| rule.status != StatusCode::OK)?;
+        let keeps_method = matches!(rule.status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT);
+        let applies = request.requester != Requester::ClientOfCode || (keeps_method && !site.is_function_first(&path));
+        applies.then(|| redirect(&site, &rule, &path, request))
+    }
+
     async fn find_response(&self, request: FileRequest<'_>) -> Result<Option<Response<Body>>, ArtifactError> {
         let site = self.cache.site(request.archive).await?;
         let Some(path) = decode_path(request.path) else { return Ok(None) };
@@ -152,10 +160,10 @@ impl Assets {
         }
 
         let (file, status) = match site.look_up(&path) {
-            Lookup::Redirect(rule) => return Ok(Some(redirect(&rule, request))),
+            Lookup::Redirect(rule) => return Ok(Some(redirect(&site, &rule, &path, request))),
             Lookup::Moved(file, address) if !serves_any_name(request, file, &path) => {
                 let rule = Redirect { url: address.into(), status: StatusCode::TEMPORARY_REDIRECT };
-                return Ok(Some(redirect(&rule, request)));
+                return Ok(Some(redirect(&site, &rule, &path, request)));
             }
             Lookup::File(file) | Lookup::Moved(file, _) => (file, StatusCode::OK),
             found => {
@@ -264,7 +272,7 @@ fn serves_any_name(request: FileRequest<'_>, file: &SiteFile, path: &str) -> boo
 }
 
 /// Keeps the request's query, unless the destination has its own.
-fn redirect(rule: &Redirect<'_>, request: FileRequest<'_>) -> Response<Body> {
+fn redirect(site: &Site, rule: &Redirect<'_>, path: &str, request: FileRequest<'_>) -> Response<Body> {
     let prefix = request.prefix.filter(|_| rule.url.starts_with('/')).unwrap_or_default();
     let (address, fragment) = rule.url.split_at(rule.url.find('#').unwrap_or(rule.url.len()));
     let location = match request.parts.uri.query() {
@@ -277,7 +285,16 @@ fn redirect(rule: &Redirect<'_>, request: FileRequest<'_>) -> Response<Body> {
     };
     let mut response = Response::new(Body::empty());
     *response.status_mut() = rule.status;
+    site.headers.apply(request_host(request.parts), path, path, response.headers_mut());
+    // The lifetime that a rule gives to files would keep a redirect in browsers after its rule is gone.
+    response.headers_mut().remove(CACHE_CONTROL);
     response.headers_mut().insert(LOCATION, location);
+    response
+}
+
+fn method_not_allowed() -> Response<Body> {
+    let mut response = plain_response(StatusCode::METHOD_NOT_ALLOWED);
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
     response
 }
 

@@ -126,7 +126,7 @@ pub fn accepts_encoding(request: &HeaderMap, wanted: &str) -> bool {
 }
 
 /// Without its port.
-fn request_host(request: &Parts) -> &str {
+pub(crate) fn request_host(request: &Parts) -> &str {
     let header = || request.headers.get(HOST)?.to_str().ok()?.split(':').next();
     request.uri.host().or_else(header).unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! Recognises the names that bundlers give to files: `main.3f9a8c1b.js`, `index-BxK3_a9Z.css`. Pure.
 
-use crate::media_type::{FileKind, file_kind};
+use crate::media_type::{FileKind, file_kind, is_code};
 
 /// The length of the hashes of Vite and esbuild. Those of Vite may contain `-` and `_`.
 const USUAL_LENGTH: usize = 8;
@@ -13,6 +13,11 @@ pub(crate) fn has_hashed_name(path: &str) -> bool {
     let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
     let is_hash = |word: &str| is_random(word, kind, !stem.starts_with(word));
     stem.split(['.', '-', '_']).any(is_hash) || stem.split('.').filter_map(find_last_word).any(is_hash)
+}
+
+/// Whether the path is that of a script, style sheet or font with a hash in its name.
+pub fn is_built_code(path: &str) -> bool {
+    is_code(path) && has_hashed_name(path)
 }
 
 /// The last characters of a part of a name, if they start after a separator or are all of it.

@@ -61,6 +61,8 @@ impl HeaderRules {
         for (line, content) in rule_lines(text) {
             rules.add(line, content).map_err(|why| RuleError::in_line("_headers", line, why))?;
         }
+        // As on Cloudflare, a rule's `!` does not remove what the same rule sets.
+        rules.0.iter_mut().for_each(|rule| rule.changes.sort_by_key(|it| matches!(it, HeaderChange::Set(..))));
         match rules.0.iter().find(|rule| rule.changes.is_empty()) {
             Some(empty) => Err(RuleError::in_line("_headers", empty.line, "no header follows this path".to_owned())),
             None => Ok(rules),

@@ -130,7 +130,7 @@ impl Site {
         let may_be_call = has_code && self.options.function_first.is_empty();
         match self.options.not_found.unwrap_or(default) {
             NotFound::None => None,
-            _ if may_be_call && !is_navigation(headers) => None,
+            _ if may_be_call && (self.options.function_gets_navigations || !is_navigation(headers)) => None,
             NotFound::Page => {
                 let mut folders = path.rmatch_indices('/').map(|(slash, _)| &path[..slash]).take(MAX_FOLDER_DEPTH);
                 let page = folders.find_map(|folder| self.file(&format!("{folder}/404.html")));

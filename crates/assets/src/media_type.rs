@@ -13,12 +13,20 @@ pub(crate) enum FileKind {
 
 fn find_media_type(path: &str) -> Option<&'static str> {
     let (_, extension) = path.rsplit_once('.').filter(|(_, extension)| !extension.contains('/'))?;
-    match extension {
+    match extension.to_ascii_lowercase().as_str() {
         // The table lacks these, or has their obsolete types.
         "cjs" | "mjs" => Some("text/javascript"),
         "map" => Some("application/json"),
         "woff" => Some("font/woff"),
         "otf" => Some("font/otf"),
+        "ktx2" => Some("image/ktx2"),
+        "m3u8" => Some("application/vnd.apple.mpegurl"),
+        "m4a" => Some("audio/mp4"),
+        "m4s" => Some("video/iso.segment"),
+        "obj" => Some("model/obj"),
+        "stl" => Some("model/stl"),
+        "ts" => Some("video/mp2t"),
+        "usdz" => Some("model/vnd.usdz+zip"),
         _ => mime_guess::from_ext(extension).first_raw(),
     }
 }
@@ -42,6 +50,11 @@ pub(crate) fn file_kind(path: &str) -> Option<FileKind> {
         image if image.starts_with("image/") => FileKind::Resource,
         _ => FileKind::Document,
     })
+}
+
+/// Whether the path is that of a script, style sheet or font.
+pub fn is_code(path: &str) -> bool {
+    file_kind(path) == Some(FileKind::Code)
 }
 
 /// Whether files of this type are usually not compressed already.

@@ -17,6 +17,7 @@ use crate::{
     IgnoreFile, RuleError, SiteOptions,
     archive::{ArchiveIndex, Extent, IndexedFile, MAX_INDEX_BYTES, append_index},
     media_type::is_compressible,
+    redirect_rules::complete_sources,
     site::Site,
 };
 
@@ -91,6 +92,7 @@ struct EncodedFile {
 /// An invalid rule or an unreadable file. The syntax of the rules is checked before any file is read.
 pub fn pack(source: SiteSource, mut on_progress: impl FnMut(usize)) -> Result<Vec<u8>, PackError> {
     let SiteSource { options, headers, redirects, ignored, files } = source;
+    let redirects = complete_sources(&redirects);
     let mut index = ArchiveIndex { options, headers, redirects, ignored, ..ArchiveIndex::default() };
     Site::new(index.clone(), 0)?;
 

@@ -117,6 +117,16 @@ impl RedirectRules {
     }
 }
 
+/// Gives sources such as `old/*` their first slash, as Cloudflare does. Lines keep their numbers.
+pub(crate) fn complete_sources(text: &str) -> String {
+    let complete = |line: &str| {
+        let source =
+            line.split_whitespace().next().filter(|word| !word.starts_with(['/', '#']) && !word.contains("://"));
+        if source.is_some() { format!("/{}", line.trim_start()) } else { line.to_owned() }
+    };
+    text.split_inclusive(['\n', '\r']).map(complete).collect()
+}
+
 /// Netlify's `!` says that a rule applies even if a file exists, as redirects always do here.
 fn parse_status(text: &str) -> Result<StatusCode, String> {
     let number = text.strip_suffix('!').filter(|number| *number != "200").unwrap_or(text).parse().ok();

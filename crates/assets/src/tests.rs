@@ -225,6 +225,8 @@ async fn a_missing_file_gets_a_page_or_goes_to_the_function() {
 
     site.deploy(&files, r#"{"not-found": "single-page-application"}"#);
     site.expect(&[(&navigation, "200 /index.html"), ("/users", "function")]).await;
+    site.deploy(&files, r#"{"not-found": "single-page-application", "function-gets-navigations": true}"#);
+    site.expect(&[(&navigation, "function"), ("/", "200 /index.html")]).await;
     site.deploy(&files, r#"{"not-found": "single-page-application", "function-first": ["/api/*", "!/api/docs/*"]}"#);
     site.expect(&[
         ("/users", "200 /index.html"),
@@ -286,6 +288,25 @@ async fn rules_apply_in_their_other_spellings() {
     assert_eq!(page["x-page"], "index");
     assert_eq!(page["content-type"], "c/d");
     assert_eq!(site.headers("/a.txt\nhost: a.TEST").await["content-type"], "a/b");
+}
+
+#[tokio::test]
+async fn redirects_and_headers_follow_cloudflare() {
+    let redirects = "_redirects=  old/* /new/:splat 307\r\n/form /thanks 303\n/page /a.usdz 200";
+    let headers = "_headers=/*\n  X-A: 1\n  ! X-A\n  Cache-Control: max-age=9";
+    let mut site = Fixture::new(&[redirects, headers, "/a.usdz", "/b.M4A"], "{}");
+    let refused = ("POST /page", "405 Method Not Allowed");
+    site.expect(&[("/old/a", "307 /new/a"), ("POST /old/a", "307 /new/a"), ("POST /form", "303 /thanks"), refused])
+        .await;
+    let moved = site.headers("/old/a").await;
+    assert_eq!((moved["x-a"].as_bytes(), moved.get("cache-control")), (&b"1"[..], None));
+    assert_eq!(site.headers("/a.usdz").await["content-type"], "model/vnd.usdz+zip");
+    assert_eq!(site.headers("/b.M4A").await["content-type"], "audio/mp4");
+
+    site.requester = ClientOfCode;
+    site.expect(&[("PUT /old/a", "307 /new/a"), ("POST /form", "function")]).await;
+    site.deploy(&[redirects, "/a.usdz"], r#"{"function-first": ["/old/*"]}"#);
+    site.expect(&[("PUT /old/a", "function")]).await;
 }
 
 #[test]

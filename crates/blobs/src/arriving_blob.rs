@@ -61,10 +61,9 @@ impl ArrivingBlob {
             };
             let start = self.range.start;
             let length = usize::try_from((end - start).min(CHUNK_BYTES)).map_err(io::Error::other)?;
-            let read = spawn_blocking(move || {
-                let mut chunk = vec![0; length];
-                file.read_exact_at(&mut chunk, start).map(|()| Bytes::from(chunk))
-            });
+            // Allocated here, for the reason that `local_read.rs` gives.
+            let mut chunk = vec![0; length];
+            let read = spawn_blocking(move || file.read_exact_at(&mut chunk, start).map(|()| Bytes::from(chunk)));
             let chunk = read.await.map_err(io::Error::other)??;
             self.range.start += chunk.len() as u64;
             return Ok(Some((chunk, self)));

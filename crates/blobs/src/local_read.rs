@@ -144,7 +144,9 @@ impl StoreState {
         let size = blob.size;
         let blobs = Arc::clone(&self.blobs);
         let chunk_bytes = self.config.chunk.0.next_multiple_of(BLOCK_BYTES as u64);
-        let open = move || BlockReader::open(&blobs, digest, &blob, range, chunk_bytes)?.read_chunk();
+        let range = range.start.min(size)..range.end.min(size);
+        let buffer = allocate_chunk(&range, size, chunk_bytes);
+        let open = move || BlockReader::open(&blobs, digest, &blob, range, chunk_bytes)?.read_chunk(buffer);
         let (first, reader) = access_disk(open).await?.map_err(|error| disk_failed(&error))?;
 
         let state = Arc::clone(self);
@@ -160,7 +162,8 @@ impl StoreState {
         if reader.range.is_empty() {
             return Ok(None);
         }
-        let read = access_disk(move || reader.read_chunk()).await.map_err(io::Error::other)?;
+        let buffer = allocate_chunk(&reader.range, reader.size, reader.chunk_bytes);
+        let read = access_disk(move || reader.read_chunk(buffer)).await.map_err(io::Error::other)?;
         if read.is_err() {
             self.find_verified(digest, Duration::ZERO).await.map_err(io::Error::other)?;
         }
@@ -182,20 +185,17 @@ impl BlockReader {
     fn open(blobs: &BlobDir, digest: Digest, blob: &BlobInfo, range: Range<u64>, chunk_bytes: u64) -> io::Result<Self> {
         let checksums = blobs.load_checksums(digest, blob).ok_or_else(|| io::Error::other("no checksums are known"))?;
         let file = File::open(blobs.path(digest))?;
-        let range = range.start.min(blob.size)..range.end.min(blob.size);
         Ok(Self { file, size: blob.size, checksums, range, chunk_bytes })
     }
 
-    fn read_chunk(mut self) -> io::Result<(Bytes, Self)> {
+    fn read_chunk(mut self, buffer: Vec<u8>) -> io::Result<(Bytes, Self)> {
         if self.range.is_empty() {
             return Ok((Bytes::new(), self));
         }
-        let block = BLOCK_BYTES as u64;
-        let start = self.range.start / block * block;
-        let end = (start + self.chunk_bytes).min(self.range.end.next_multiple_of(block)).min(self.size);
+        let Range { start, end } = first_blocks(&self.range, self.size, self.chunk_bytes);
         let index_of = |offset: u64| usize::try_from(offset - start).map_err(io::Error::other);
 
-        let blocks = read_exactly(&self.file, start, index_of(end)?)?;
+        let blocks = read_exactly(&self.file, start, index_of(end)?, buffer)?;
         if !self.checksums.matches(start, &blocks) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("the block at byte {start} is damaged")));
         }
@@ -207,9 +207,23 @@ impl BlockReader {
     }
 }
 
-/// Unlike `read_exact_at`, this needs no buffer that was filled with zeros first.
-fn read_exactly(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(length);
+/// The whole blocks that hold the first chunk of a range, in a blob of this size.
+fn first_blocks(range: &Range<u64>, size: u64, chunk_bytes: u64) -> Range<u64> {
+    let block = BLOCK_BYTES as u64;
+    let start = range.start / block * block;
+    start..(start + chunk_bytes).min(range.end.next_multiple_of(block)).min(size)
+}
+
+/// Not for a blocking thread: a burst starts hundreds of those, and the allocator keeps 3 MiB for each that allocates
+/// a chunk.
+fn allocate_chunk(range: &Range<u64>, size: u64, chunk_bytes: u64) -> Vec<u8> {
+    let blocks = first_blocks(range, size, chunk_bytes);
+    Vec::with_capacity(usize::try_from(blocks.end.saturating_sub(blocks.start)).unwrap_or_default())
+}
+
+/// Unlike `read_exact_at`, this needs no buffer that was filled with zeros first. `bytes` must be empty.
+fn read_exactly(file: &File, offset: u64, length: usize, mut bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+    bytes.reserve_exact(length);
     while bytes.len() < length {
         let position = offset + bytes.len() as u64;
         if retry_on_intr(|| pread(file, spare_capacity(&mut bytes), position))? == 0 {

@@ -98,6 +98,16 @@ impl BroadcastBody {
         chunks
     }
 
+    /// Replaces the chunks of the complete body by parts of a copy that is counted elsewhere, so that slow readers
+    /// leave the memory budget to other bodies.
+    pub(crate) fn replace_content(&self, mut content: Bytes) {
+        let mut state = self.lock();
+        for chunk in &mut state.chunks {
+            *chunk = content.split_to(chunk.len());
+        }
+        drop(state.reservation.take());
+    }
+
     /// Ends the body early: readers get `error` after the last chunk.
     pub(crate) fn fail(&self, error: BodyError) {
         let mut state = self.lock();

@@ -18,7 +18,7 @@ pub(crate) enum ForwardReason {
     Stale,
     /// The request's `Cache-Control` demands a newer reply.
     Request,
-    /// The request is not shareable, such as one with a range or a precondition.
+    /// The request is not shareable, such as one with a precondition.
     Bypass,
     /// The last reply for this key was not shareable.
     HitForMiss,

@@ -8,13 +8,17 @@ use http::{HeaderMap, HeaderName, Method, StatusCode, header};
 /// reply serves several clients.
 pub(crate) const CACHE_CONDITIONS: [HeaderName; 2] = [header::IF_NONE_MATCH, header::IF_MODIFIED_SINCE];
 
-/// Requests with one of these are passed through: they ask for a part of a reply, or have a condition that only the
-/// function can evaluate.
-const PASS_THROUGH: [HeaderName; 4] = [header::RANGE, header::IF_RANGE, header::IF_MATCH, header::IF_UNMODIFIED_SINCE];
+/// What asks for a part of a reply.
+pub(crate) const RANGE_HEADERS: [HeaderName; 2] = [header::RANGE, header::IF_RANGE];
 
-/// Whether a request can be answered with another call's reply.
+/// Whether a request has a condition that only the function can evaluate.
+pub(crate) fn has_precondition(headers: &HeaderMap) -> bool {
+    headers.contains_key(header::IF_MATCH) || headers.contains_key(header::IF_UNMODIFIED_SINCE)
+}
+
+/// Whether a request can be answered with the whole reply of another call.
 pub(crate) fn is_shareable(headers: &HeaderMap) -> bool {
-    !PASS_THROUGH.iter().any(|name| headers.contains_key(name))
+    !has_precondition(headers) && !RANGE_HEADERS.iter().any(|name| headers.contains_key(name))
 }
 
 /// Whether a request has a condition that the cache evaluates.
@@ -119,7 +123,7 @@ mod tests {
 
     #[test]
     fn ranges_and_preconditions_are_not_shareable() {
-        for name in PASS_THROUGH {
+        for name in [header::RANGE, header::IF_RANGE, header::IF_MATCH, header::IF_UNMODIFIED_SINCE] {
             assert!(!is_shareable(&headers(&[(name, "x")])));
         }
         assert!(is_shareable(&headers(&[(header::IF_NONE_MATCH, "\"x\"")])));

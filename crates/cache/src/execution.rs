@@ -3,8 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use http::{Method, StatusCode, header};
-use onrush_invoke::{Deadline, EarlierVersion, Invocation, InvokeError, Reached, Reply, SharingKey, SharingOptions};
+use http::{Method, StatusCode, Uri, header};
+use onrush_invoke::{
+    CallTarget, Deadline, EarlierVersion, Invocation, InvokeError, Reached, Reply, SharingKey, SharingOptions,
+};
 use onrush_types::Code;
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
@@ -16,7 +18,7 @@ use crate::{
     cache_control::CacheControl,
     cacheability::{ReplyHead, record_date},
     cached_reply::CachedReply,
-    conditional::CACHE_CONDITIONS,
+    conditional::{CACHE_CONDITIONS, RANGE_HEADERS},
     flight::{Flight, FlightState},
     freshness::{ReceivedReply, ReplyLifetime},
     shared_invoke::{CacheContext, copy_invocation},
@@ -32,10 +34,14 @@ pub(crate) enum LeaderReply {
     Own(Box<Reply>),
     Shared(Arc<SharedReply>),
     Failed(InvokeError),
+    /// Its range cannot be taken from this reply, so it asks the function for that.
+    RunAlone,
 }
 
 /// The call that an execution answers, and how its reply may be shared.
 pub(crate) struct SharedCall {
+    pub(crate) target: CallTarget,
+    pub(crate) uri: Uri,
     pub(crate) primary_key: SharingKey,
     /// The key of the variant, as far as it is known before the reply is.
     pub(crate) variant_key: SharingKey,
@@ -60,6 +66,8 @@ impl SharedCall {
         request_control: CacheControl,
     ) -> Self {
         Self {
+            target: call.target.clone(),
+            uri: call.request.uri().clone(),
             primary_key: sharing.key,
             variant_key,
             request: Arc::new(RequestHead::new(&call.request)),
@@ -180,8 +188,8 @@ impl Execution {
             return;
         }
         let headers = request.headers_mut();
-        for condition in CACHE_CONDITIONS {
-            headers.remove(condition);
+        for name in CACHE_CONDITIONS.iter().chain(&RANGE_HEADERS) {
+            headers.remove(name);
         }
         let Some(stale) = &self.call.stale else { return };
         for (validator, condition) in [header::ETAG, header::LAST_MODIFIED].iter().zip(CACHE_CONDITIONS) {
@@ -228,7 +236,7 @@ impl Execution {
 
     /// Answers all calls with the stale reply, if it may replace this failure; returns whether it did.
     fn try_stale_if_error(&mut self, status: StatusCode) -> bool {
-        let Some(stale) = self.call.stale.clone() else { return false };
+        let Some(stale) = self.call.stale.clone().filter(|stale| !stale.is_outdated()) else { return false };
         let now = Instant::now();
         stale.pause_refresh(now, self.context.config.retry_pause);
         // The statuses that count as an error for `stale-if-error` (RFC 5861, 4).
@@ -244,12 +252,13 @@ impl Execution {
     /// Renews the stale reply with this `304`.
     fn renew(&mut self, stale: &CachedReply, not_modified: &Reply) {
         let head = stale.head.freshened(not_modified.response.headers().clone());
-        let lifetime = self.storage_lifetime(&head);
+        let lifetime = self.storage_lifetime(&head).filter(|_| !stale.is_outdated());
         let renewed = stale.freshened(
             &head,
             not_modified.node.clone(),
             lifetime.unwrap_or(ReplyLifetime::EXPIRED),
-            self.flight.uri().clone(),
+            self.flight.validity().for_reply(&head.headers),
+            self.context.replies.next_id(),
         );
         let renewed = Arc::new(renewed);
         match lifetime.filter(|_| head.shareable_vary().is_some()) {

@@ -12,7 +12,7 @@ use std::{
 use onrush_invoke::{CoalesceOptions, InvokeError, SharingKey};
 use tokio::{sync::watch, time::Instant};
 
-use crate::{shared_reply::SharedReply, written_uris::UriVersion};
+use crate::{cache_status::ForwardReason, shared_reply::SharedReply, validity::Validity};
 
 #[derive(Clone)]
 pub(crate) enum FlightState {
@@ -30,26 +30,30 @@ pub(crate) enum FlightState {
 /// One execution that other calls can wait for.
 pub(crate) struct Flight {
     key: SharingKey,
-    /// The URI at the start. After a write, further calls need another execution.
-    uri: UriVersion,
+    /// After a write or a purge, further calls need another execution.
+    validity: Validity,
     started_at: Instant,
     state: watch::Sender<FlightState>,
 }
 
 impl Flight {
     /// A flight that other calls cannot join, because it is in no [`FlightTable`].
-    pub(crate) fn unlisted(key: SharingKey, uri: UriVersion) -> (Arc<Self>, watch::Receiver<FlightState>) {
+    pub(crate) fn unlisted(key: SharingKey, validity: Validity) -> (Arc<Self>, watch::Receiver<FlightState>) {
         let (state, watcher) = watch::channel(FlightState::Running);
-        (Arc::new(Self { key, uri, started_at: Instant::now(), state }), watcher)
+        (Arc::new(Self { key, validity, started_at: Instant::now(), state }), watcher)
     }
 
-    pub(crate) const fn uri(&self) -> &UriVersion {
-        &self.uri
+    pub(crate) const fn validity(&self) -> &Validity {
+        &self.validity
     }
 
     /// Whether further calls may have its reply.
     fn is_current(&self, coalesce: &CoalesceOptions) -> bool {
-        self.started_at.elapsed() < coalesce.lock_age && !self.uri.is_outdated()
+        let is_outdated = match &*self.state.borrow() {
+            FlightState::Replied(reply) => reply.validity.is_outdated(),
+            _ => self.validity.is_outdated(),
+        };
+        self.started_at.elapsed() < coalesce.lock_age && !is_outdated
     }
 
     /// Adds a waiting call, unless there are too many.
@@ -74,10 +78,6 @@ impl Flight {
         self.state.receiver_count() > 1
     }
 
-    pub(crate) const fn started_at(&self) -> Instant {
-        self.started_at
-    }
-
     /// Waits until no call watches. Another one can join right after that.
     pub(crate) async fn wait_until_unwatched(&self) {
         self.state.closed().await;
@@ -92,6 +92,8 @@ pub(crate) enum FlightRole<T> {
     Wait(watch::Receiver<FlightState>),
     /// Execute without sharing: too many calls wait already, or too many flights are in progress.
     RunAlone,
+    /// Execute without sharing, because the reply is not expected to be shareable.
+    Bypass(ForwardReason),
     /// Nothing to execute: the reply has been stored in the meantime.
     Cached(T),
 }
@@ -116,11 +118,11 @@ impl FlightTable {
 
     /// Joins the flight for this key or starts one. `find_cached` looks into the cache again under the lock: an
     /// execution stores its reply before it leaves the table, so a call that finds no flight may find the reply.
-    /// Only a leader calls `observe_uri`, which takes a lock that all keys share.
+    /// Only a leader calls `observe`, which takes a lock that all keys share.
     pub(crate) fn join_or_lead<T>(
         &self,
         key: SharingKey,
-        observe_uri: impl FnOnce() -> UriVersion,
+        observe: impl FnOnce() -> Validity,
         coalesce: &CoalesceOptions,
         find_cached: impl FnOnce() -> Option<T>,
     ) -> FlightRole<T> {
@@ -134,7 +136,7 @@ impl FlightTable {
         if self.count.load(Ordering::Relaxed) >= self.max_flights {
             return FlightRole::RunAlone;
         }
-        let (flight, watcher) = Flight::unlisted(key, observe_uri());
+        let (flight, watcher) = Flight::unlisted(key, observe());
         if shard.insert(key, Arc::clone(&flight)).is_none() {
             self.count.fetch_add(1, Ordering::Relaxed);
         }
@@ -185,7 +187,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::written_uris::WrittenUris;
 
     const KEY: SharingKey = SharingKey([1; 32]);
 
@@ -193,13 +194,8 @@ mod tests {
         CoalesceOptions { waiters: 2, share_errors: false, lock_age: Duration::from_secs(5) }
     }
 
-    /// A URI that is never written.
-    fn uri() -> UriVersion {
-        WrittenUris::default().observe(&http::Request::new(()))
-    }
-
     fn join_or_lead(flights: &FlightTable) -> FlightRole<()> {
-        flights.join_or_lead(KEY, uri, &coalesce(), || None)
+        flights.join_or_lead(KEY, Validity::lasting, &coalesce(), || None)
     }
 
     #[tokio::test(start_paused = true)]
@@ -213,7 +209,10 @@ mod tests {
         assert!(!flights.remove_if_unwatched(&flight, || false));
         assert!(flights.remove_if_unwatched(&flight, || true));
         assert_eq!(flights.count(), 0);
-        assert!(matches!(flights.join_or_lead(KEY, uri, &coalesce(), || Some(())), FlightRole::Cached(())));
+        assert!(matches!(
+            flights.join_or_lead(KEY, Validity::lasting, &coalesce(), || Some(())),
+            FlightRole::Cached(())
+        ));
     }
 
     #[tokio::test(start_paused = true)]
@@ -232,7 +231,7 @@ mod tests {
     async fn the_number_of_flights_is_bounded() {
         let flights = FlightTable::new(1);
         let FlightRole::Lead(..) = join_or_lead(&flights) else { panic!() };
-        let other = flights.join_or_lead(SharingKey([2; 32]), uri, &coalesce(), || None::<()>);
+        let other = flights.join_or_lead(SharingKey([2; 32]), Validity::lasting, &coalesce(), || None::<()>);
         assert!(matches!(other, FlightRole::RunAlone));
     }
 }

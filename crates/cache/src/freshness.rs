@@ -89,6 +89,11 @@ impl ReplyLifetime {
         })
     }
 
+    /// Whether the reply can answer any call without a validation.
+    pub(crate) fn is_reusable(&self) -> bool {
+        !self.always_validate && self.initial_age < self.fresh_for + self.stale_while_revalidate
+    }
+
     /// Remaining freshness lifetime at this age in seconds, negative once stale.
     pub(crate) fn ttl(&self, age: Duration) -> i64 {
         let signed = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);

@@ -3,6 +3,7 @@
 //! Instances forget everything after a call, so without this store a burst of calls is a burst of identical requests
 //! to other services.
 mod fetch; // outgoing requests
+mod http_api; // `caches` and purges, for code
 mod receive; // reads a body into memory, if it fits
 mod table; // the entries of one function
 #[cfg(test)]
@@ -20,7 +21,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
-use onrush_invoke::{CacheOptions, SharingKey};
+use onrush_invoke::{CacheOptions, CallStart, SharingKey};
 use onrush_seams::{SystemClock, WallClock};
 use onrush_types::{FunctionName, Label};
 use parking_lot::Mutex;
@@ -38,6 +39,7 @@ use crate::{
     freshness::{ReceivedReply, ReplyLifetime},
     memory_budget::MemoryBudget,
     metrics::FunctionCacheMetrics,
+    purge::{CacheSubject, EntryName, PurgeWatch, Purges},
 };
 
 /// The largest body that is stored.
@@ -66,12 +68,13 @@ pub struct FunctionCaches {
     bytes: AtomicU64,
     receiving: Arc<MemoryBudget>,
     metrics: FunctionCacheMetrics,
+    purges: Arc<Purges>,
 }
 
 /// The cache of one function. Its entries are dropped with the last handle.
 pub struct FunctionCache {
     node: Arc<FunctionCaches>,
-    namespace: Label,
+    function: FunctionName,
     entries: Mutex<EntryTable>,
     receiving: Arc<MemoryBudget>,
     /// The request that holds one of these locks is sent, and identical ones wait.
@@ -80,12 +83,13 @@ pub struct FunctionCache {
 
 impl FunctionCaches {
     /// Empty caches.
-    pub fn new() -> Arc<Self> {
+    pub fn new(purges: Arc<Purges>) -> Arc<Self> {
         Arc::new(Self {
             functions: Mutex::default(),
             bytes: AtomicU64::new(0),
             receiving: MemoryBudget::new(NODE_RECEIVING_BYTES),
             metrics: FunctionCacheMetrics::new(),
+            purges,
         })
     }
 
@@ -97,7 +101,7 @@ impl FunctionCaches {
         }
         let cache = Arc::new(FunctionCache {
             node: Arc::clone(self),
-            namespace: function.namespace.clone(),
+            function: function.clone(),
             entries: Mutex::default(),
             receiving: MemoryBudget::new(FUNCTION_BYTES),
             fetch_locks: Mutex::default(),
@@ -120,10 +124,10 @@ impl FunctionCaches {
         let sizes: Vec<_> = caches.iter().map(|cache| (cache, cache.change_entries(|table| table.bytes()))).collect();
         let mut namespaces: HashMap<&Label, u64> = HashMap::new();
         for (cache, bytes) in &sizes {
-            *namespaces.entry(&cache.namespace).or_default() += bytes;
+            *namespaces.entry(&cache.function.namespace).or_default() += bytes;
         }
         let used = sizes.iter().filter(|(cache, _)| !cache.entries.lock().is_empty());
-        let (largest, _) = used.max_by_key(|(cache, bytes)| (namespaces[&cache.namespace], *bytes))?;
+        let (largest, _) = used.max_by_key(|(cache, bytes)| (namespaces[&cache.function.namespace], *bytes))?;
         Some(Arc::clone(largest))
     }
 }
@@ -131,7 +135,7 @@ impl FunctionCaches {
 impl FunctionCache {
     /// The fresh response that [`Self::put`] has stored under `name`, if it fits the request's headers. It has an
     /// `Age`, and is a `304` if the request's conditions say so.
-    pub fn get(&self, name: &str, request: &HeaderMap) -> Option<Response<Bytes>> {
+    fn get(&self, name: &EntryName, request: &HeaderMap) -> Option<Response<Bytes>> {
         let now = Instant::now();
         let stored = self.find_response(&EntryKey::named(name), now).filter(|stored| stored.is_for(request));
         let metrics = &self.node.metrics;
@@ -147,32 +151,48 @@ impl FunctionCache {
     }
 
     /// Stores a response with a `Content-Length` under `name`, if its headers allow that and it fits. Otherwise it only
-    /// removes the earlier response. `request` has the headers that the response varies by.
-    pub async fn put<E: Send + Unpin + 'static>(
+    /// removes the earlier response. `request` has the headers that the response varies by. A response is not
+    /// stored either if it was purged during its `call`, which may have made it from older data.
+    async fn put<E: Send + Unpin + 'static>(
         &self,
-        name: &str,
+        name: &EntryName,
         request: &HeaderMap,
         response: Response<FunctionBody<E>>,
+        call: Option<CallStart>,
     ) {
         let key = EntryKey::named(name);
         let (parts, body) = response.into_parts();
         let head = read_head(parts.status, &parts.headers);
         let lifetime = compute_lifetime(&head, Some(DEFAULT_LIFETIME), Duration::ZERO);
+        let purges =
+            self.watch_purges(CacheSubject::new(&self.function.name).with_entry(name).with_tags(&head.headers));
         if let Some(lifetime) = lifetime
+            && !call.is_some_and(|call| purges.was_purged_during(call))
             && self.has_room()
             && let Some(length) = head.content_length()
             && let Ok(body) = receive_body(body, Some(length), [&self.receiving, &self.node.receiving]).await
             // The body of an instance that has trapped ends without an error.
             && body.len() as u64 == length
         {
-            self.insert(key, Entry::Response(StoredResponse::new(&head, body, lifetime, request)));
+            self.insert(key, Entry::Response(StoredResponse::new(&head, body, lifetime, request, purges)));
         } else {
-            self.delete(name);
+            self.remove(name);
         }
     }
 
+    /// Removes a response on all nodes. Returns whether this node had a fresh one.
+    async fn delete(&self, name: &EntryName, call: Option<CallStart>) -> bool {
+        let was_stored = self.remove(name);
+        self.node.purges.purge_entry(&self.function, name, call).await;
+        was_stored
+    }
+
+    fn watch_purges(&self, subject: CacheSubject) -> PurgeWatch {
+        self.node.purges.mark(&self.function.namespace).watch(subject)
+    }
+
     /// Returns whether a fresh response was stored under `name`.
-    pub fn delete(&self, name: &str) -> bool {
+    fn remove(&self, name: &EntryName) -> bool {
         let removed = self.change_entries(|entries| entries.remove(&EntryKey::named(name)));
         removed.is_some_and(|entry| !entry.is_expired(Instant::now()))
     }

@@ -12,11 +12,13 @@ use crate::cached_buffer::UNTRACKED_BYTES;
 pub(crate) struct MemoryBudget {
     limit: u64,
     used: AtomicU64,
+    /// The most that was reserved since [`Self::take_peak`].
+    peak: AtomicU64,
 }
 
 impl MemoryBudget {
     pub(crate) fn new(bytes: u64) -> Arc<Self> {
-        Arc::new(Self { limit: bytes, used: AtomicU64::new(0) })
+        Arc::new(Self { limit: bytes, used: AtomicU64::new(0), peak: AtomicU64::new(0) })
     }
 
     /// `None` if fewer than `bytes` are available.
@@ -37,6 +39,11 @@ impl MemoryBudget {
 
     pub(crate) fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
+    }
+
+    /// The most that was used since the last call.
+    pub(crate) fn take_peak(&self) -> u64 {
+        self.peak.swap(0, Ordering::Relaxed).max(self.used())
     }
 
     #[cfg(test)]
@@ -66,11 +73,10 @@ impl MemoryReservation {
     /// Reserves `bytes` more; returns whether they were available.
     pub(crate) fn try_grow(&mut self, bytes: u64) -> bool {
         let add = |used: u64| used.checked_add(bytes).filter(|used| *used <= self.budget.limit);
-        let grown = self.budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok();
-        if grown {
-            self.bytes += bytes;
-        }
-        grown
+        let Ok(used) = self.budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) else { return false };
+        self.budget.peak.fetch_max(used + bytes, Ordering::Relaxed);
+        self.bytes += bytes;
+        true
     }
 
     /// Moves the reserved bytes into a new reservation and leaves this one empty.

@@ -11,6 +11,9 @@ pub(crate) const STALE_IF_ERROR: &str = "onrush_sharing_covered_failures_total";
 pub(crate) const FAILED_LEADERS: &str = "onrush_sharing_failed_leaders_total";
 const FUNCTION_LOOKUPS: &str = "onrush_sharing_function_lookups_total";
 const FUNCTION_BYTES: &str = "onrush_sharing_function_bytes";
+const PURGES: &str = "onrush_sharing_purges_total";
+const PURGE_GAPS: &str = "onrush_sharing_purge_gaps_total";
+const PURGE_BYTES: &str = "onrush_sharing_purge_bytes";
 
 pub(crate) struct CacheMetrics {
     pub(crate) hits: Counter,
@@ -72,7 +75,29 @@ impl FunctionCacheMetrics {
     }
 }
 
+pub(crate) struct PurgeMetrics {
+    pub(crate) confirmed: Counter,
+    pub(crate) unconfirmed: Counter,
+    pub(crate) gaps: Counter,
+    pub(crate) bytes: Gauge,
+}
+
+impl PurgeMetrics {
+    pub(crate) fn new() -> Self {
+        describe_metrics();
+        Self {
+            confirmed: metrics::counter!(PURGES, "outcome" => "confirmed"),
+            unconfirmed: metrics::counter!(PURGES, "outcome" => "unconfirmed"),
+            gaps: metrics::counter!(PURGE_GAPS),
+            bytes: metrics::gauge!(PURGE_BYTES),
+        }
+    }
+}
+
 fn describe_metrics() {
+    describe_counter!(PURGES, "purges that this node took, by `outcome`: `confirmed` by all nodes, or `unconfirmed`");
+    describe_counter!(PURGE_GAPS, "times that this node dropped a whole namespace, because it had missed purges");
+    describe_gauge!(PURGE_BYTES, Unit::Bytes, "bytes of the recent purges that entries are compared with");
     describe_counter!(
         FUNCTION_LOOKUPS,
         "lookups in the caches of functions, by `operation` (`fetch` or `match`) and `result`: `hit` or `miss`"

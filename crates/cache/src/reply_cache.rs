@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use moka::{Expiry, policy::EvictionPolicy, sync::Cache};
-use onrush_invoke::{SharingKey, headers::is_added_header};
+use onrush_invoke::{Compression, SharingKey, headers::is_added_header};
 use onrush_seams::Entropy;
 use tokio::time::Instant;
 
@@ -30,7 +30,7 @@ use crate::{
 const VARY_WEIGHT: u32 = 512;
 /// How long the headers of `Vary` are remembered. Independent of the replies, which may expire earlier.
 const VARY_RETENTION: Duration = Duration::from_secs(3_600);
-/// The key of [`CacheEntry::Reserved`]. All other keys are hashes.
+/// The key of [`CacheEntry::Reserved`]. All other keys are hashes, or those of [`form_key`].
 const RESERVED_KEY: SharingKey = SharingKey([u8::MAX; 32]);
 
 #[derive(Clone)]
@@ -45,6 +45,15 @@ enum CacheEntry {
     Reserved(u32),
 }
 
+/// What calls do without while the last reply for their key was not shared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HitForMiss {
+    /// The reply was personal or too large.
+    Sharing,
+    /// The reply had no lifetime, or was slow. The next one may be stored.
+    Waiting,
+}
+
 pub(crate) struct CacheLookup {
     /// The key of the request's variant; the primary key if no reply has varied so far.
     pub(crate) variant_key: SharingKey,
@@ -54,7 +63,7 @@ pub(crate) struct CacheLookup {
 pub(crate) struct ReplyCache {
     entries: Cache<SharingKey, CacheEntry, SecretHashBuilder>,
     /// Until when calls for a key bypass the cache.
-    hit_for_miss: Cache<SharingKey, Instant, SecretHashBuilder>,
+    hit_for_miss: Cache<SharingKey, (HitForMiss, Instant), SecretHashBuilder>,
     /// Bytes inserted since the size limit was last enforced.
     unchecked_bytes: AtomicU64,
     check_after_bytes: u64,
@@ -63,6 +72,7 @@ pub(crate) struct ReplyCache {
     collecting: Arc<MemoryBudget>,
     /// The weight of [`CacheEntry::Reserved`].
     reserved_bytes: AtomicU64,
+    replies: AtomicU64,
 }
 
 impl ReplyCache {
@@ -85,6 +95,7 @@ impl ReplyCache {
             budget: CacheBudget::new(max_bytes),
             collecting,
             reserved_bytes: AtomicU64::new(0),
+            replies: AtomicU64::new(0),
         }
     }
 
@@ -93,10 +104,13 @@ impl ReplyCache {
         match self.entries.get(&key) {
             Some(CacheEntry::Vary(names)) => {
                 let variant_key = variant_key(key, &names, request);
-                let reply = valid_reply(self.entries.get(&variant_key)).ok_or(ForwardReason::VaryMiss);
+                let reply =
+                    self.valid_reply(variant_key, self.entries.get(&variant_key)).ok_or(ForwardReason::VaryMiss);
                 CacheLookup { variant_key, reply }
             }
-            entry => CacheLookup { variant_key: key, reply: valid_reply(entry).ok_or(ForwardReason::UriMiss) },
+            entry => {
+                CacheLookup { variant_key: key, reply: self.valid_reply(key, entry).ok_or(ForwardReason::UriMiss) }
+            }
         }
     }
 
@@ -105,9 +119,37 @@ impl ReplyCache {
         self.make_room_for_readers();
         match self.entries.get(&key) {
             Some(CacheEntry::Vary(names)) if names.iter().any(is_added_header) => None,
-            Some(CacheEntry::Vary(names)) => valid_reply(self.entries.get(&variant_key(key, &names, request))),
-            entry => valid_reply(entry),
+            Some(CacheEntry::Vary(names)) => {
+                let variant_key = variant_key(key, &names, request);
+                self.valid_reply(variant_key, self.entries.get(&variant_key))
+            }
+            entry => self.valid_reply(key, entry),
         }
+    }
+
+    /// The reply of an entry, unless a write or a purge has made it invalid. The entry is then removed.
+    fn valid_reply(&self, key: SharingKey, entry: Option<CacheEntry>) -> Option<Arc<CachedReply>> {
+        let CacheEntry::Reply { reply, .. } = entry? else { return None };
+        if reply.is_outdated() {
+            self.remove(key);
+            return None;
+        }
+        Some(reply)
+    }
+
+    /// A compressed form of a reply. It is an entry of its own, which only that reply leads to.
+    pub(crate) fn find_form(&self, reply: &CachedReply, compression: Compression) -> Option<Arc<CachedReply>> {
+        let CacheEntry::Reply { reply, .. } = self.entries.get(&form_key(reply.id, compression))? else { return None };
+        Some(reply)
+    }
+
+    pub(crate) fn insert_form(&self, form: CachedReply, compression: Compression, retention: Duration) {
+        self.insert(form_key(form.id, compression), Arc::new(form), retention);
+    }
+
+    /// An id that no other reply has.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.replies.fetch_add(1, Ordering::Relaxed)
     }
 
     /// The key under which to store a reply that varies by the headers in `names`. Remembers those headers for
@@ -130,7 +172,12 @@ impl ReplyCache {
 
     /// A body to store. It is a copy, because a slice would keep the whole receive buffer in memory.
     pub(crate) fn copy_body(&self, bytes: &[u8]) -> Arc<CachedBuffer> {
-        CachedBuffer::new(Bytes::copy_from_slice(bytes), &self.budget)
+        self.keep_body(Bytes::copy_from_slice(bytes))
+    }
+
+    /// A body to store, which has an allocation of its own.
+    pub(crate) fn keep_body(&self, bytes: Bytes) -> Arc<CachedBuffer> {
+        CachedBuffer::new(bytes, &self.budget)
     }
 
     /// Stores a reply for at most `retention`.
@@ -149,15 +196,16 @@ impl ReplyCache {
         self.max_bytes - self.budget.capacity(self.collecting.used())
     }
 
-    /// Slow clients hold more with each hit, also while nothing is stored.
-    fn make_room_for_readers(&self) {
+    /// Slow clients hold more with each hit, also while nothing is stored. Call it after a large reservation too.
+    pub(crate) fn make_room_for_readers(&self) {
         if self.bytes_in_transit() > self.reserved_bytes.load(Ordering::Relaxed) + self.check_after_bytes {
             self.enforce_size();
         }
     }
 
     fn enforce_size(&self) {
-        let reserved = self.bytes_in_transit();
+        // The peak, because the allocator keeps the freed chunks of received bodies for the next ones.
+        let reserved = self.max_bytes - self.budget.capacity(self.collecting.take_peak());
         self.unchecked_bytes.store(0, Ordering::Relaxed);
         self.reserved_bytes.store(reserved, Ordering::Relaxed);
         if reserved == 0 {
@@ -165,20 +213,23 @@ impl ReplyCache {
         } else {
             self.entries.insert(RESERVED_KEY, CacheEntry::Reserved(u32::try_from(reserved).unwrap_or(u32::MAX)));
         }
-        self.entries.run_pending_tasks();
+        // moka frees evicted entries two epochs later, and each run advances the epoch. Entries may have many MiB.
+        for _ in 0..3 {
+            self.entries.run_pending_tasks();
+        }
     }
 
     pub(crate) fn remove(&self, variant_key: SharingKey) {
         self.entries.invalidate(&variant_key);
     }
 
-    /// Makes calls for this key bypass the cache for a while.
-    pub(crate) fn mark_hit_for_miss(&self, variant_key: SharingKey, until: Instant) {
-        self.hit_for_miss.insert(variant_key, until);
+    /// Keeps calls for this key from waiting for each other for a while.
+    pub(crate) fn mark_hit_for_miss(&self, variant_key: SharingKey, kind: HitForMiss, until: Instant) {
+        self.hit_for_miss.insert(variant_key, (kind, until));
     }
 
-    pub(crate) fn is_hit_for_miss(&self, variant_key: SharingKey, now: Instant) -> bool {
-        self.hit_for_miss.get(&variant_key).is_some_and(|until| now < until)
+    pub(crate) fn find_hit_for_miss(&self, variant_key: SharingKey, now: Instant) -> Option<HitForMiss> {
+        self.hit_for_miss.get(&variant_key).filter(|(_, until)| now < *until).map(|(kind, _)| kind)
     }
 
     /// Bytes of all entries, as of the last time that the limit was enforced.
@@ -195,12 +246,13 @@ impl ReplyCache {
     }
 }
 
-/// The reply of an entry, unless a write has made it invalid.
-fn valid_reply(entry: Option<CacheEntry>) -> Option<Arc<CachedReply>> {
-    match entry {
-        Some(CacheEntry::Reply { reply, .. }) if !reply.is_outdated() => Some(reply),
-        Some(CacheEntry::Reply { .. } | CacheEntry::Vary(_) | CacheEntry::Reserved(_)) | None => None,
-    }
+/// Its second half is zero, which that of a hash is not.
+fn form_key(reply: u64, Compression { coding, level, min_size }: Compression) -> SharingKey {
+    let mut key = [0; 32];
+    key[..8].copy_from_slice(&reply.to_le_bytes());
+    key[8..10].copy_from_slice(&min_size.to_le_bytes());
+    key[10..12].copy_from_slice(&[coding as u8, level as u8]);
+    SharingKey(key)
 }
 
 impl CacheEntry {

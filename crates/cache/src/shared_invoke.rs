@@ -7,34 +7,40 @@ use std::{
 
 use http::{HeaderMap, Method, Request, StatusCode, request::Parts};
 use onrush_invoke::{
-    Body, Deadline, Invocation, Invoke, InvokeError, InvokeFuture, JoinFuture, LoadReport, Reached, Reply, SharingKey,
-    SharingOptions, SharingScope, box_future,
+    Body, CoalesceOptions, Deadline, Invocation, Invoke, InvokeError, InvokeFuture, JoinFuture, LoadReport, Reached,
+    Reply, SharingKey, SharingOptions, SharingScope, box_future,
 };
 use onrush_seams::{Entropy, OsEntropy, SystemClock, WallClock};
 use onrush_types::{Code, InvocationId};
+use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, oneshot, watch},
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 
+pub use self::parts::CacheParts;
 use crate::{
+    byte_range::{begins_within, wants_range},
     cache_control::CacheControl,
     cache_status::{CacheStatus, ForwardReason},
     cached_reply::CachedReply,
-    conditional::is_shareable,
+    conditional::{has_precondition, is_shareable},
     config::Config,
-    execution::{BackgroundRefresh, Execution, LeaderReply, SharedCall},
+    execution::{Execution, LeaderReply, SharedCall},
     flight::{Flight, FlightRole, FlightState, FlightTable},
-    freshness::ReuseDecision,
     memory_budget::MemoryBudget,
     metrics::CacheMetrics,
-    reply_cache::{CacheLookup, ReplyCache},
+    reply_cache::{HitForMiss, ReplyCache},
     shared_reply::{SharedReply, adapt_response, new_response},
+    validity::Validity,
     written_uris::{WriteTarget, WrittenUris},
 };
 
+mod compressed_forms; // of stored replies
 mod early; // replies for requests that are not calls yet
+mod hits; // replies from the cache, and their refreshes
+mod parts; // what the cache needs of its node
 
 /// Reads the load of this node's worker, for replies that come from the cache.
 type LoadSource = Box<dyn Fn() -> LoadReport + Send + Sync>;
@@ -54,34 +60,46 @@ pub(crate) struct CacheContext {
     pub(crate) flights: FlightTable,
     uris: WrittenUris,
     pub(crate) memory: Arc<MemoryBudget>,
+    /// For refreshes and compressed forms.
     refresh_slots: Arc<Semaphore>,
     clock: Arc<dyn WallClock>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) metrics: CacheMetrics,
     pub(crate) stop: CancellationToken,
+    parts: CacheParts,
+    /// When the node's log last named a reply that was too large.
+    warned_at: Mutex<Option<Instant>>,
 }
 
 /// A call runs on its own after waiting for this many replies that did not match its request.
 const MAX_MISMATCHES: u32 = 4;
-/// Deadline of a background refresh if the route sets no timeout.
-const DEFAULT_REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How misses wait for each other on a route without `coalesce`: the defaults of that filter.
+const MISS_COALESCING: CoalesceOptions =
+    CoalesceOptions { waiters: 10_000, share_errors: false, lock_age: Duration::from_secs(5) };
 
 impl CachingInvoke {
     /// For a gateway, whose replies carry no load.
-    pub fn new(config: Config, inner: Arc<dyn Invoke>, scope: SharingScope) -> Arc<Self> {
-        Self::with_load(config, inner, scope, LoadReport::default)
+    pub fn new(config: Config, parts: CacheParts, inner: Arc<dyn Invoke>, scope: SharingScope) -> Arc<Self> {
+        Self::with_load(config, parts, inner, scope, LoadReport::default)
     }
 
     /// For a worker, whose replies all carry its load.
-    pub fn with_load<L>(config: Config, inner: Arc<dyn Invoke>, scope: SharingScope, load: L) -> Arc<Self>
+    pub fn with_load<L>(
+        config: Config,
+        parts: CacheParts,
+        inner: Arc<dyn Invoke>,
+        scope: SharingScope,
+        load: L,
+    ) -> Arc<Self>
     where
         L: Fn() -> LoadReport + Send + Sync + 'static,
     {
-        Self::with_seams(config, inner, scope, Box::new(load), Arc::new(SystemClock), Arc::new(OsEntropy))
+        Self::with_seams(config, parts, inner, scope, Box::new(load), Arc::new(SystemClock), Arc::new(OsEntropy))
     }
 
     fn with_seams(
         config: Config,
+        parts: CacheParts,
         inner: Arc<dyn Invoke>,
         scope: SharingScope,
         load: LoadSource,
@@ -97,7 +115,9 @@ impl CachingInvoke {
             refresh_slots: Arc::new(Semaphore::new(config.refreshes.min(Semaphore::MAX_PERMITS))),
             metrics: CacheMetrics::new(scope),
             stop: CancellationToken::new(),
+            warned_at: Mutex::default(),
             config,
+            parts,
             inner,
             clock,
             entropy,
@@ -122,9 +142,10 @@ impl CachingInvoke {
     async fn invoke_shared(&self, mut call: Invocation, sharing: Box<SharingOptions>) -> Result<Reply, InvokeError> {
         let mut joined = early::take_joined_flight(&mut call);
         let request_control = read_request_control(&sharing, call.request.headers());
-        if !is_shareable(call.request.headers()) || (sharing.cache.is_none() && sharing.coalesce.is_none()) {
+        if !may_share(&sharing, call.request.headers()) {
             return self.run_alone(call, ForwardReason::Bypass).await;
         }
+        let arrived_at = self.context.parts.purges.position();
         let mut failures = 0;
         let mut mismatches = 0;
         loop {
@@ -139,15 +160,13 @@ impl CachingInvoke {
             }
             let role = match joined.take() {
                 Some(watcher) => FlightRole::Wait(watcher),
-                None if stale.is_none() && self.context.replies.is_hit_for_miss(found.variant_key, Instant::now()) => {
-                    return self.run_alone(call, ForwardReason::HitForMiss).await;
-                }
-                None => self.join_flight(found.variant_key, query, reason),
+                None => self.choose_role(found.variant_key, stale.as_deref(), query, reason),
             };
             let mut watcher = match role {
                 FlightRole::Wait(watcher) => watcher,
                 FlightRole::Cached(reply) => return Ok(reply),
                 FlightRole::RunAlone => return self.run_alone(call, reason).await,
+                FlightRole::Bypass(reason) => return self.run_alone(call, reason).await,
                 FlightRole::Lead(flight, watcher) => {
                     let shared = SharedCall::new(&call, sharing, found.variant_key, stale, request_control);
                     return self.lead(call, shared, flight, watcher, reason).await;
@@ -156,10 +175,13 @@ impl CachingInvoke {
             let outcome = call.deadline.bound(wait_for_outcome(&mut watcher)).await;
             // `NotSent`, because nothing has run for this call.
             match outcome.map_err(|_| timed_out(Reached::NotSent))? {
-                FlightState::Replied(reply) if reply.is_for(call.request.headers()) => {
+                FlightState::Replied(reply) if sharing.coalesce.is_none() && !reply.is_reusable => {
+                    return self.run_alone(call, reason).await;
+                }
+                FlightState::Replied(reply) if reply.is_for(call.request.headers(), arrived_at) => {
                     return Ok(self.collapsed(&reply, call.request.method(), call.request.headers(), reason));
                 }
-                // The leader's request differs from this one in a header of `Vary`.
+                // The leader's request differs from this one in a header of `Vary`, or a purge came between them.
                 FlightState::Replied(_) | FlightState::Running => {
                     mismatches += 1;
                     if mismatches >= MAX_MISMATCHES {
@@ -178,84 +200,33 @@ impl CachingInvoke {
         }
     }
 
-    /// Answers a call from the cache, if the stored reply may be reused, and starts a background refresh if it is
-    /// stale.
-    fn try_cache(&self, found: &CacheLookup, query: CacheQuery<'_>) -> CacheOutcome {
-        if query.sharing.cache.is_none() {
-            return CacheOutcome::Forward { stale: None, reason: ForwardReason::Miss };
-        }
-        let reply = match &found.reply {
-            Ok(reply) => reply,
-            Err(reason) => return CacheOutcome::Forward { stale: None, reason: *reason },
-        };
-        let now = Instant::now();
-        let age = reply.age(now);
-        let request_control = query.request_control;
-        let is_hit = match reply.lifetime.reuse(age, request_control) {
-            ReuseDecision::Serve => {
-                self.context.metrics.hits.increment(1);
-                true
-            }
-            ReuseDecision::ServeAndRefresh => {
-                // The new reply must not be stored for a request with `no-store`.
-                if !request_control.no_store {
-                    self.refresh(found.variant_key, reply, query);
-                }
-                self.context.metrics.stale_hits.increment(1);
-                true
-            }
-            // `stale-if-error`, shortly after a failure: the function is not asked again for every call.
-            ReuseDecision::Validate => {
-                let covers_error =
-                    reply.is_refresh_paused(now) && reply.lifetime.covers_error(age) && !request_control.no_cache;
-                self.context.metrics.stale_hits.increment(u64::from(covers_error));
-                covers_error
-            }
-        };
-        if is_hit {
-            let request = &query.call.request;
-            return CacheOutcome::Hit(reply.to_hit(request.method(), request.headers(), now, (self.load)()));
-        }
-        let is_fresh = age < reply.lifetime.fresh_for && !reply.lifetime.always_validate;
-        let reason = if request_control.no_cache || is_fresh { ForwardReason::Request } else { ForwardReason::Stale };
-        CacheOutcome::Forward { stale: Some(Arc::clone(reply)), reason }
-    }
-
-    fn join_flight(&self, key: SharingKey, query: CacheQuery<'_>, reason: ForwardReason) -> FlightRole<Reply> {
-        let observe_uri = || self.context.uris.observe(&query.call.request);
-        match &query.sharing.coalesce {
-            // A client that demands a newer reply needs a new execution.
-            Some(coalesce) if reason != ForwardReason::Request && !query.request_control.no_cache => {
-                self.context.flights.join_or_lead(key, observe_uri, coalesce, || self.find_fresh(query))
-            }
-            Some(_) | None => {
-                let (flight, watcher) = Flight::unlisted(key, observe_uri());
-                FlightRole::Lead(flight, watcher)
-            }
-        }
-    }
-
-    /// Looks for a reply that was stored after [`Self::try_cache`].
-    fn find_fresh(&self, query: CacheQuery<'_>) -> Option<Reply> {
-        query.sharing.cache.as_ref()?;
-        let request = &query.call.request;
-        let reply = self.context.replies.find(query.sharing.key, request.headers()).reply.ok()?;
-        self.serve_if_fresh(&reply, request.method(), request.headers(), query.request_control)
-    }
-
-    fn serve_if_fresh(
+    /// The part of a call that the cache cannot answer.
+    fn choose_role(
         &self,
-        reply: &CachedReply,
-        method: &Method,
-        headers: &HeaderMap,
-        request_control: &CacheControl,
-    ) -> Option<Reply> {
-        let now = Instant::now();
-        if reply.lifetime.reuse(reply.age(now), request_control) != ReuseDecision::Serve {
-            return None;
+        key: SharingKey,
+        stale: Option<&CachedReply>,
+        query: CacheQuery<'_>,
+        reason: ForwardReason,
+    ) -> FlightRole<Reply> {
+        let CacheQuery { call, sharing, request_control } = query;
+        let hit_for_miss = self.context.replies.find_hit_for_miss(key, Instant::now()).filter(|_| stale.is_none());
+        if hit_for_miss == Some(HitForMiss::Sharing) {
+            return FlightRole::Bypass(ForwardReason::HitForMiss);
         }
-        self.context.metrics.hits.increment(1);
-        Some(reply.to_hit(method, headers, now, (self.load)()))
+        // The function can skip to a late part of a large reply, and the cache would have to read up to it.
+        let headers = call.request.headers();
+        if stale.is_none() && wants_range(call.request.method(), headers) && !begins_within(headers, sharing.largest) {
+            return FlightRole::Bypass(ForwardReason::Bypass);
+        }
+
+        let demands_newer = reason == ForwardReason::Request || request_control.no_cache;
+        let validates_each = sharing.coalesce.is_none() && stale.is_some_and(|stale| !stale.lifetime.is_reusable());
+        let observe = || self.context.observe(query);
+        if demands_newer || validates_each || hit_for_miss.is_some() {
+            let (flight, watcher) = Flight::unlisted(key, observe());
+            return FlightRole::Lead(flight, watcher);
+        }
+        self.context.flights.join_or_lead(key, observe, coalescing(sharing), || self.find_fresh(query))
     }
 
     /// Starts an execution that other calls can wait for, and waits for its reply.
@@ -271,6 +242,8 @@ impl CachingInvoke {
         let (leader, leader_reply) = oneshot::channel();
         let request = Arc::clone(&shared.request);
         let own_deadline = call.deadline;
+        let has_range = wants_range(&request.method, &request.headers);
+        let with_range = has_range.then(|| copy_invocation(&call, call.id, own_deadline).map(Box::new)).flatten();
         call.deadline = shared.deadline;
         let execution = Execution {
             context: Arc::clone(&self.context),
@@ -286,6 +259,11 @@ impl CachingInvoke {
             || InvokeError::interrupted(Code::Internal, "the shared execution of this call ended without a reply");
         let reply = match received.map_err(|_| lost())? {
             LeaderReply::Failed(error) => return Err(error),
+            LeaderReply::RunAlone => {
+                drop(watcher);
+                let call = with_range.ok_or_else(lost)?;
+                return box_future(|| self.run_alone(*call, reason)).await;
+            }
             LeaderReply::Shared(reply) => reply.to_reply(
                 &request.method,
                 &request.headers,
@@ -325,41 +303,6 @@ impl CachingInvoke {
         let response = new_response(StatusCode::GATEWAY_TIMEOUT, headers, Body::empty());
         Reply { response, node: "".into(), load: (self.load)() }
     }
-
-    /// Fetches a newer reply in the background, unless a refresh is running, has just failed, or all slots are taken.
-    fn refresh(&self, variant_key: SharingKey, reply: &Arc<CachedReply>, query: CacheQuery<'_>) {
-        let sharing = query.sharing;
-        let deadline = Deadline::after(sharing.timeout.unwrap_or(DEFAULT_REFRESH_TIMEOUT));
-        let Some(invocation) = copy_invocation(query.call, InvocationId::new(), deadline) else { return };
-        if self.context.stop.is_cancelled() || !reply.try_begin_refresh(Instant::now()) {
-            return;
-        }
-        let Ok(permit) = Arc::clone(&self.context.refresh_slots).try_acquire_owned() else {
-            return reply.end_refresh();
-        };
-        let refresh = BackgroundRefresh { reply: Arc::clone(reply), _permit: permit };
-        let uri = self.context.uris.observe(&query.call.request);
-        let (flight, watcher) = match &sharing.coalesce {
-            None => Flight::unlisted(variant_key, uri),
-            Some(coalesce) => match self.context.flights.join_or_lead(variant_key, || uri, coalesce, || None::<()>) {
-                FlightRole::Lead(flight, watcher) => (flight, watcher),
-                // Another call is executing, or the limit is reached. Dropping `refresh` lets a later call try.
-                FlightRole::Wait(_) | FlightRole::RunAlone | FlightRole::Cached(()) => return,
-            },
-        };
-        let stale = Some(Arc::clone(reply));
-        let sharing = Box::new(sharing.clone());
-        let mut call = SharedCall::new(&invocation, sharing, variant_key, stale, *query.request_control);
-        call.refresh = Some(refresh);
-        let context = Arc::clone(&self.context);
-        let started_at = Instant::now();
-        let execution = Execution { context, flight, call, leader: None, started_at, is_earlier_version: false };
-        tokio::spawn(async move {
-            execution.run(invocation).await;
-            // Kept until now, so that the refresh goes on without other watchers.
-            drop(watcher);
-        });
-    }
 }
 
 /// A call in search of a reply.
@@ -382,12 +325,16 @@ enum CacheOutcome {
 }
 
 impl CacheContext {
+    fn observe(&self, query: CacheQuery<'_>) -> Validity {
+        Validity::observe(&self.uris, &self.parts.purges, query.call, query.sharing)
+    }
+
     pub(crate) fn now(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.clock.now_ms())
     }
 
     pub(crate) fn store(&self, variant_key: SharingKey, reply: Arc<CachedReply>, retention: Duration) {
-        // The function may have answered before a write that has ended first.
+        // The function may have answered before a write or a purge that has ended first.
         if reply.is_outdated() {
             return;
         }
@@ -395,6 +342,19 @@ impl CacheContext {
         self.metrics.stored.increment(1);
         #[allow(clippy::cast_precision_loss, reason = "a gauge")]
         self.metrics.cached_bytes.set(self.replies.bytes() as f64);
+    }
+}
+
+/// How identical calls wait for each other.
+pub(crate) fn coalescing(sharing: &SharingOptions) -> &CoalesceOptions {
+    sharing.coalesce.as_ref().unwrap_or(&MISS_COALESCING)
+}
+
+/// Ranges are answered only where the whole reply is stored.
+fn may_share(sharing: &SharingOptions, request: &HeaderMap) -> bool {
+    match sharing.cache {
+        Some(_) => !has_precondition(request),
+        None => sharing.coalesce.is_some() && is_shareable(request),
     }
 }
 

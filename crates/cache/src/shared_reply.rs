@@ -1,4 +1,5 @@
-//! One reply for several calls. Each call gets it in its own form: complete, without a body (`HEAD`), or as a `304`.
+//! One reply for several calls. Each call gets it in its own form: complete, a range, without a body (`HEAD`), or as a
+//! `304`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,10 +9,12 @@ use onrush_invoke::{Body, LoadReport, Reply, headers::is_added_header};
 
 use crate::{
     broadcast_body::BroadcastBody,
+    byte_range::{select_range, wants_range},
     cache_status::CacheStatus,
     cacheability::ReplyHead,
     cached_buffer::CachedBuffer,
     conditional::{is_conditional, is_not_modified},
+    validity::Validity,
     vary::requests_match,
 };
 
@@ -44,11 +47,16 @@ pub(crate) struct SharedReply {
     /// Set for a stored reply.
     pub(crate) age: Option<Duration>,
     pub(crate) cache_status: CacheStatus,
+    pub(crate) validity: Validity,
+    /// Whether the cache answers further calls with it, without asking the function.
+    pub(crate) is_reusable: bool,
 }
 
 impl SharedReply {
-    pub(crate) fn is_for(&self, request: &HeaderMap) -> bool {
+    /// `arrived_at` is the position of the purges when the request arrived.
+    pub(crate) fn is_for(&self, request: &HeaderMap, arrived_at: u64) -> bool {
         self.head.shareable_vary().is_some_and(|names| requests_match(names, &self.request.headers, request))
+            && !self.validity.was_purged_at(arrived_at)
     }
 
     pub(crate) fn varies_by_added_header(&self) -> bool {
@@ -84,8 +92,8 @@ pub(crate) fn new_response(status: StatusCode, headers: HeaderMap, body: Body) -
     response
 }
 
-/// Brings a complete response into the form that a request asks for: evaluates its conditions, removes the body for
-/// `HEAD`, and adds `Cache-Status`.
+/// Brings a complete response into the form that a request asks for: evaluates its conditions and its range, removes
+/// the body for `HEAD`, and adds `Cache-Status`.
 pub(crate) fn adapt_response(
     method: &Method,
     request: &HeaderMap,
@@ -106,8 +114,12 @@ pub(crate) fn adapt_response(
         }
         body = Body::empty();
     }
-    cache_status.write_to(&mut headers);
-    new_response(status, headers, body)
+    let mut response = new_response(status, headers, body);
+    if wants_range(method, request) {
+        response = select_range(request, response);
+    }
+    cache_status.write_to(response.headers_mut());
+    response
 }
 
 /// The headers that a `304` repeats (RFC 9110, 15.4.5).

@@ -15,7 +15,7 @@ use http::{HeaderName, HeaderValue, Request, uri::PathAndQuery};
 use onrush_invoke::SharingKey;
 
 /// What the gateway has removed from the beginning of the path. Another route may not remove it.
-const REMOVED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+pub(crate) const REMOVED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
 /// The URIs with stored replies or running executions.
 #[derive(Default)]

@@ -99,11 +99,14 @@ pub struct LogQuery {
     pub invocation: Option<InvocationId>,
     /// Only lines from this time on, in milliseconds since the epoch.
     pub since_ms: u64,
-    /// Only lines that contain this text.
+    /// Only lines that contain this text, or whose call's id ends with it.
     pub grep: String,
 }
 
 impl LogQuery {
+    /// A shorter end of an id would match other calls by chance.
+    const MIN_ID_CHARS: usize = 8;
+
     /// The newest `tail` lines of each node, unfiltered.
     pub const fn newest(function: FunctionName, tail: u32) -> Self {
         Self { function, tail, follow: false, invocation: None, since_ms: 0, grep: String::new() }
@@ -113,7 +116,12 @@ impl LogQuery {
     pub fn matches(&self, line: &LogLine) -> bool {
         line.at_ms >= self.since_ms
             && (self.invocation.is_none() || line.invocation == self.invocation)
-            && line.text.contains(&self.grep)
+            && (line.text.contains(&self.grep) || line.invocation.is_some_and(|id| self.names_call(id)))
+    }
+
+    fn names_call(&self, id: InvocationId) -> bool {
+        let may_be_id = self.grep.len() >= Self::MIN_ID_CHARS && self.grep.ends_with(|it: char| it.is_ascii_hexdigit());
+        may_be_id && id.to_string().ends_with(&self.grep)
     }
 }
 

@@ -75,5 +75,6 @@ impl Body for EventStream {
 /// Each line of the data gets a field of its own, so that no data can start another field or event.
 fn encode_event(id: &str, event: &StoredEvent) -> Bytes {
     let data = String::from_utf8_lossy(&event.data).replace("\r\n", "\n").replace(['\r', '\n'], "\ndata: ");
-    format!("id: {id}\ndata: {data}\n\n").into()
+    // `format!` would allocate twice the size.
+    ["id: ", id, "\ndata: ", &data, "\n\n"].concat().into()
 }

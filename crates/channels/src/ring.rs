@@ -80,6 +80,8 @@ struct RingState {
     newest: Option<EventId>,
     events: VecDeque<Arc<StoredEvent>>,
     memory: usize,
+    /// The forms of discarded events that connections had not yet written.
+    unsent: Vec<Bytes>,
     /// When the newest discarded event was published.
     discarded_at: Option<Instant>,
     /// Counts the batches that did not continue a mirror's events.
@@ -109,6 +111,7 @@ impl Ring {
             newest: epoch.map(|epoch| EventId { epoch, sequence: 0 }),
             events: VecDeque::new(),
             memory: 0,
+            unsent: Vec::new(),
             discarded_at: None,
             generation: 0,
             former_epochs: Vec::new(),
@@ -181,7 +184,9 @@ impl Ring {
             state.discard(expired);
         }
         let unused_for = state.readers.is_empty().then(|| now.duration_since(state.last_used));
-        RingUsage { memory: state.memory, has_latest_value, unused_for }
+        state.unsent.retain(|form| !form.is_unique());
+        let memory = state.memory + state.unsent.iter().map(Bytes::len).sum::<usize>();
+        RingUsage { memory, has_latest_value, unused_for }
     }
 
     /// The time of what [`evict_oldest`](Self::evict_oldest) would free; `None` if there is nothing.
@@ -246,6 +251,9 @@ impl RingState {
     fn discard(&mut self, count: usize) {
         for event in self.events.drain(..count.min(self.events.len())) {
             self.memory -= event.memory;
+            let encodings = [&event.as_event_stream, &event.as_envelope].into_iter().filter_map(OnceLock::get);
+            let is_unsent = |form: &&Bytes| form.len() > EVENT_OVERHEAD_BYTES && !form.is_unique();
+            self.unsent.extend(encodings.chain([&event.data]).filter(is_unsent).cloned());
             self.discarded_at = self.discarded_at.max(Some(event.published_at));
         }
     }
@@ -385,5 +393,23 @@ impl Drop for RingReader {
         state.last_used = Instant::now();
         drop(state);
         drop(waker);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_evicted_event_counts_until_it_is_sent() {
+        let ring = Ring::new(Some(1));
+        let memory = || ring.expire(Duration::MAX, Instant::now()).memory;
+        ring.append(&Event { kind: EventKind::Message, data: "x".repeat(5_000).into() });
+        let in_connections = vec![ring.0.lock().events[0].data.clone(); 3];
+
+        ring.evict_oldest();
+        assert_eq!(memory(), 5_000);
+        drop(in_connections);
+        assert_eq!(memory(), 0);
     }
 }

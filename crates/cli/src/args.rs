@@ -4,6 +4,7 @@ mod app;
 mod async_calls;
 mod audit;
 mod backup;
+mod cache;
 mod channel;
 mod command_groups;
 mod completion;
@@ -42,6 +43,7 @@ pub(crate) use self::{
     async_calls::{DlqCommand, LetterArgs, QueueCommand, ResultArgs},
     audit::AuditArgs,
     backup::{BackupArgs, RecoverArgs, RestoreArgs},
+    cache::CacheCommand,
     channel::ChannelCommand,
     completion::CompletionArgs,
     context::{ContextCommand, DashboardArgs, LoginArgs},
@@ -259,6 +261,9 @@ pub(crate) enum CliCommand {
     /// Query and migrate the PostgreSQL databases of functions
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help db query")]
     Db(DbCommand),
+    /// Purge cached responses
+    #[command(subcommand, after_help = "Examples are in the help of each command: onrush help cache purge")]
+    Cache(CacheCommand),
     /// Publish events to the subscribers of channels
     #[command(subcommand, after_help = "Examples are in the help of each command: onrush help channel publish")]
     Channel(ChannelCommand),
@@ -411,6 +416,7 @@ impl Cli {
             CliCommand::Secret(command) => Some(command.client_args()),
             CliCommand::Kv(command) => Some(command.client_args()),
             CliCommand::Db(command) => Some(command.client_args()),
+            CliCommand::Cache(command) => Some(command.client_args()),
             CliCommand::Channel(command) => Some(command.client_args()),
             CliCommand::Object(command) => command.client_args(),
             CliCommand::Queue(command) => Some(command.client_args()),

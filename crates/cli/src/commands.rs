@@ -5,6 +5,7 @@ mod async_calls;
 mod audit;
 mod backup;
 mod build;
+mod cache;
 mod channel;
 mod cluster;
 mod completion;
@@ -140,6 +141,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<(), CliError
         CliCommand::Kv(command) => run_client(kv::run(&context, &command)),
         CliCommand::Object(command) => run_client(object::run(&context, &command)),
         CliCommand::Db(command) => run_client(db::run(&context, &command)),
+        CliCommand::Cache(command) => run_client(cache::run(&context, &command)),
         CliCommand::Channel(command) => run_client(channel::run(&context, &command)),
         CliCommand::Backup(args) => run_client(backup::run(&context, &args)),
         CliCommand::Restore(args) => restore::run(&args, context.format),

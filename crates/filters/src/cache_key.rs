@@ -26,7 +26,7 @@ use crate::{
 
 /// The largest value of `largest`.
 const MAX_LARGEST: u64 = 64 << 20;
-const DEFAULT_LARGEST: u64 = 1 << 20;
+const DEFAULT_LARGEST: u64 = 8 << 20;
 
 /// With more headers in the key, hardly any two requests are identical.
 const MAX_VARY: usize = 16;
@@ -120,6 +120,10 @@ pub(crate) struct SharingPlan {
     salt: [u8; 32],
 }
 
+/// An extension of a request: the path and query that its client asked for.
+#[derive(Clone)]
+struct ClientPath(PathAndQuery);
+
 /// A request as the function sees it, and its target.
 #[derive(Debug)]
 pub struct ShareRequest<'a> {
@@ -208,6 +212,15 @@ impl SharingPlan {
         }
     }
 
+    /// Makes the client's path a part of the key, if several such paths could otherwise have one entry. A purge could
+    /// not find that entry by all of them. The URI must still be the client's.
+    pub(crate) fn keep_client_path(&self, parts: &mut Parts, is_rewritten: bool) {
+        if let Some(path) = parts.uri.path_and_query().filter(|_| is_rewritten || !self.host) {
+            let path = self.drop_query.remove_from(path).unwrap_or_else(|| path.clone());
+            parts.extensions.insert(ClientPath(path));
+        }
+    }
+
     /// Whether requests with a body may share replies.
     pub(crate) fn includes_body(&self) -> bool {
         self.body
@@ -235,6 +248,9 @@ impl SharingPlan {
             cache: self.cache.clone(),
             largest: self.largest,
             timeout: Some(request.timeout),
+            client_path: client_path(request.parts).cloned(),
+            is_for_any_host: !self.host,
+            compression: None,
         }))
     }
 
@@ -257,6 +273,9 @@ impl SharingPlan {
         let method = if parts.method == Method::HEAD { &Method::GET } else { &parts.method };
         append(method.as_str().as_bytes());
         append(parts.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str).as_bytes());
+        if let Some(path) = client_path(parts) {
+            append(path.as_str().as_bytes());
+        }
         if self.host {
             append(parts.uri.scheme_str().unwrap_or_default().as_bytes());
             append(parts.uri.authority().map_or("", http::uri::Authority::as_str).as_bytes());
@@ -278,6 +297,10 @@ impl SharingPlan {
         append(body_digest.as_ref().map_or(&[][..], |digest| digest.as_bytes()));
         SharingKey(blake3::hash(&encoded).into())
     }
+}
+
+fn client_path(parts: &Parts) -> Option<&PathAndQuery> {
+    parts.extensions.get().map(|ClientPath(path)| path)
 }
 
 /// Appends a header's name, the number of its values, and the values. The name, because another route to the same

@@ -21,6 +21,7 @@ pub use self::{
     cache_key::{ShareDecision, ShareRequest},
     filter::{
         FilterDoc, ParameterDoc,
+        compress::compress_response,
         concurrency_limit::ConcurrencyPermit,
         headers::is_same_variable,
         retry::RetryPolicy,

@@ -7,12 +7,12 @@ mod inheritance; // filters of other routes that apply as well
 use std::sync::Arc;
 
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Request, Response,
+    HeaderMap, HeaderName, HeaderValue, Response,
     header::{AUTHORIZATION, ORIGIN},
     request::Parts,
     uri::PathAndQuery,
 };
-use onrush_invoke::{Body, InvokeError};
+use onrush_invoke::{Body, Compression, ContentCoding, InvokeError};
 use onrush_types::RouteFilter;
 use sha2::{Digest as _, Sha256};
 
@@ -30,7 +30,7 @@ use crate::{
         cache::CacheFilter,
         canary::CanaryFilter,
         coalesce::CoalesceFilter,
-        compress::{CompressFilter, accepted_encodings},
+        compress::{CompressFilter, commutes_with, compress_response},
         concurrency_limit::ConcurrencyLimit,
         cors::{self, CorsFilter},
         describe,
@@ -112,7 +112,7 @@ pub struct FilterStack {
 #[derive(Debug, Default)]
 pub struct ReplyContext {
     origin: Option<HeaderValue>,
-    accepted_encodings: Option<Request<()>>,
+    compression: Option<Compression>,
 }
 
 /// Builds all valid filters of a list, and reports the errors of the others.
@@ -204,7 +204,7 @@ impl FilterStack {
     pub fn note(&self, parts: &Parts) -> ReplyContext {
         ReplyContext {
             origin: self.cors.as_ref().and_then(|_| parts.headers.get(ORIGIN).cloned()),
-            accepted_encodings: self.compress.as_ref().and_then(|_| accepted_encodings(&parts.headers)),
+            compression: self.compress.as_ref().and_then(|compress| compress.negotiate(&parts.headers)),
         }
     }
 
@@ -280,6 +280,7 @@ impl FilterStack {
     pub fn drop_parts(&self, parts: &mut Parts, target: &mut PathAndQuery) {
         if let Some(plan) = &self.sharing {
             plan.drop_parts(parts, target);
+            plan.keep_client_path(parts, self.rewrite.is_some());
         }
     }
 
@@ -335,6 +336,16 @@ impl FilterStack {
         self.sharing.as_ref().map_or(ShareDecision::Disabled, |plan| plan.share(asked))
     }
 
+    /// Lets the cache return a stored reply in the form that `compress` would give it.
+    pub fn offer_compression(&self, notes: &ReplyContext, decision: &mut ShareDecision) {
+        if let ShareDecision::Share(sharing) = decision
+            && let Some(compression) = notes.compression.filter(|chosen| chosen.coding != ContentCoding::Identity)
+            && self.headers.as_ref().is_none_or(|headers| commutes_with(&headers.response))
+        {
+            sharing.compression = Some(compression);
+        }
+    }
+
     /// Whether clients may ask for an answer before the call has ended.
     pub fn allows_async_calls(&self) -> bool {
         self.async_calls.is_some()
@@ -360,9 +371,9 @@ impl FilterStack {
         for headers in self.with_inherited().filter_map(|stack| stack.headers.as_ref()) {
             headers.response.apply(response.headers_mut());
         }
-        match (&self.compress, notes.accepted_encodings.take()) {
-            (Some(compress), Some(accepted)) => compress.compress(accepted, response).await,
-            _ => response,
+        match notes.compression.take() {
+            Some(compression) => compress_response(compression, response).await,
+            None => response,
         }
     }
 
@@ -407,7 +418,7 @@ mod tests {
         ]);
         let uses: Vec<RouteFilter> = serde_json::from_value(uses).unwrap();
         let stack = FilterStack::compile(&uses, &GatewayCount::default()).unwrap();
-        let (parts, ()) = Request::new(()).into_parts();
+        let (parts, ()) = http::Request::new(()).into_parts();
         let passing = FilterRequest { parts: &parts, client: IpAddr::from([192, 0, 2, 1]), proxy: None, chance: 0 };
         let refused_by = || match stack.admit(passing) {
             Err(FilterRejection::Refused { by, .. }) => by,

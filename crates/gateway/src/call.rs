@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header::CONTENT_LENGTH, request::Parts};
-use onrush_filters::{Admitted, ConcurrencyPermit, FilterStack, ReplyContext, ShareRequest};
+use onrush_filters::{Admitted, ConcurrencyPermit, FilterStack, ReplyContext, ShareDecision, ShareRequest};
 use onrush_invoke::{
     Body, BodyError, Deadline, InvokeError, Reply, TraceContext,
     headers::depth::{DEPTH, next_depth},
@@ -67,6 +67,15 @@ pub(crate) struct RouteContext<'a> {
     pub(crate) filters: &'a FilterStack,
     pub(crate) reply_context: &'a mut ReplyContext,
     pub(crate) admitted: Admitted<'a>,
+}
+
+impl RouteContext<'_> {
+    /// Whether and how the request may share a reply with identical ones.
+    fn share(&self, request: &ShareRequest<'_>) -> ShareDecision {
+        let mut decision = self.filters.share(request);
+        self.filters.offer_compression(self.reply_context, &mut decision);
+        decision
+    }
 }
 
 /// The reply to a call.

@@ -8,6 +8,7 @@ use onrush_assets::Assets;
 use onrush_async_calls::{CallQueue, Webhooks};
 use onrush_catalog::Catalog;
 use onrush_invoke::{CallTarget, Invoke};
+use onrush_pictures::PictureService;
 use onrush_seams::{SystemClock, WallClock};
 use onrush_server::{AnyListener, IncomingBody, Server, ServerSummary, Serving};
 use onrush_stats::CallStats;
@@ -74,6 +75,8 @@ pub struct Gateway {
     pub(crate) holds: Option<HoldContext>,
     /// `None` if the gateway serves no static files.
     pub(crate) assets: Option<Arc<Assets>>,
+    /// `None` if `/cdn-cgi/image/` is a path like any other.
+    pub(crate) pictures: Option<Arc<PictureService>>,
     pub(crate) metrics: Arc<GatewayMetrics>,
     pub(crate) call_logger: Arc<CallLogger>,
     pub(crate) read_budget: ReadBudget,
@@ -141,6 +144,7 @@ impl Gateway {
             objects: None,
             holds: None,
             assets: None,
+            pictures: None,
             metrics: GatewayMetrics::new(),
             call_logger: Arc::new(CallLogger::new(&config)),
             read_budget: ReadBudget::new(config.reading_bytes),
@@ -164,6 +168,12 @@ impl Gateway {
     #[must_use]
     pub fn with_assets(self, assets: Arc<Assets>) -> Self {
         Self { assets: Some(assets), ..self }
+    }
+
+    /// Also serves the variants of pictures.
+    #[must_use]
+    pub fn with_pictures(self, pictures: Arc<PictureService>) -> Self {
+        Self { pictures: Some(pictures), ..self }
     }
 
     /// Gives each call a trace, which the function can continue. One in `one_in` new traces is sampled; 0 for none.

@@ -21,6 +21,7 @@ mod headers; // the head of a request, as the gateway and as the function see it
 mod health;
 mod hot_file; // static files that need no step of a call
 mod metrics;
+mod picture; // /cdn-cgi/image/
 mod refusal_cache; // repeats refusals during a flood
 mod refusal_shaper; // delays refusals of clients that retry at once
 mod reply_body;

@@ -133,6 +133,21 @@ impl ReplyBody {
         self.content = ReplyContent::Complete(Some(bytes));
     }
 
+    /// The log does not call the request cancelled if the body is dropped before its end.
+    pub(crate) fn count_as_complete(&mut self) {
+        if let Some(log) = &mut self.log {
+            log.set_complete();
+        }
+    }
+
+    /// For a response that the gateway reads itself. Content in memory stays there, and its request ends.
+    pub(crate) fn into_body(mut self) -> Body {
+        match &mut self.content {
+            ReplyContent::Complete(bytes) => Body::whole(bytes.take().unwrap_or_default()),
+            ReplyContent::Stream { .. } | ReplyContent::Held(_) => Body::stream(self),
+        }
+    }
+
     pub(crate) fn held(events: EventStream) -> Self {
         Self { content: ReplyContent::Held(Box::new(events)), _in_flight: None, log: None }
     }

@@ -21,7 +21,7 @@ use onrush_server::IncomingBody;
 use onrush_types::{Code, InvocationId, Origin};
 use tokio::time::Instant;
 
-use self::request_kind::{NamedFunction, RequestKind};
+pub(crate) use self::request_kind::{NamedFunction, RequestKind};
 use crate::{
     async_function::answer_async_function,
     authorization::challenge,
@@ -34,6 +34,7 @@ use crate::{
     headers,
     hot_file::answer_hot_file,
     metrics::{InFlightRequest, count_refusal},
+    picture::answer_picture_url,
     reply_body::{ReplyBody, track_response},
     route_call::MatchedRoute,
     signed_url::answer_signed_url,
@@ -62,11 +63,14 @@ pub(crate) async fn answer_request(
             Box::pin(answer_webhook(gateway, cluster, &webhook, client, parts, body)).await
         }
         RequestKind::SignedObject(objects) => Box::pin(answer_signed_url(gateway, objects, client, parts, body)).await,
+        RequestKind::Picture(cluster, service) => {
+            Box::pin(answer_picture_url(gateway, cluster, service, client, Request::from_parts(parts, body))).await
+        }
         RequestKind::Route(cluster) => find_route_and_answer(gateway, cluster, client, parts, body).await,
     }
 }
 
-async fn answer_by_name(
+pub(crate) async fn answer_by_name(
     gateway: &Gateway,
     client: &ClientConnection,
     function: Result<NamedFunction, InvokeError>,

@@ -6,6 +6,7 @@
 mod affinity; // how a request names the process that has its session
 mod body;
 mod boxed_future;
+mod byte_range; // the header Range
 mod contract; // the traits
 mod deadline;
 mod error;
@@ -26,16 +27,20 @@ pub use self::{
     affinity::{ProcessRoute, RequestSession, SessionAffinity, SessionRoute},
     body::{Body, BodyError, GuardedBody},
     boxed_future::{InvokeFuture, JoinFuture, box_future},
+    byte_range::parse_byte_range,
     contract::{Invoke, LoadProbe, LoadSource},
     deadline::{Deadline, DeadlineExceeded},
     error::{InvokeError, Reached},
     event::{EVENT_ANSWERED, EVENT_FAILED, EVENT_OUTCOME, EventCall},
     exact_length::announced_length,
     invocation::{CallTarget, Fallback, Invocation, UPGRADE},
-    parent_call::ParentCall,
+    parent_call::{CallStart, ParentCall},
     path::FunctionPath,
     reply::{EarlierVersion, LoadReport, Reply},
-    sharing::{CacheOptions, CoalesceOptions, SharingKey, SharingOptions, SharingScope},
+    sharing::{
+        CacheOptions, CoalesceOptions, Compression, CompressionLevel, ContentCoding, SharingKey, SharingOptions,
+        SharingScope,
+    },
     timing::{CallPhases, SERVER_TIMING, TIMING, WorkerTiming, to_micros_u32},
     trace_context::TraceContext,
 };

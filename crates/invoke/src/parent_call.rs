@@ -1,6 +1,7 @@
 //! What a call passes on to the work that its function starts.
 
 use http::{HeaderMap, HeaderValue};
+use tokio::time::Instant;
 
 use crate::{
     Deadline,
@@ -17,12 +18,36 @@ pub struct ParentCall {
     pub deadline: Option<Deadline>,
     /// Its `traceparent`.
     pub trace: Option<HeaderValue>,
+    /// What the call caches may be older than any purge since then.
+    pub started: Option<CallStart>,
+}
+
+/// When the call of a request started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallStart {
+    /// The call is known, and this time identifies it.
+    Exact(Instant),
+    /// The request belongs to one of several calls, of which the first started at this time.
+    Earliest(Instant),
+}
+
+impl CallStart {
+    /// The call did not start before this time.
+    pub const fn instant(self) -> Instant {
+        let (Self::Exact(instant) | Self::Earliest(instant)) = self;
+        instant
+    }
 }
 
 impl ParentCall {
     /// The call whose function gets these headers.
     pub fn new(headers: &HeaderMap, deadline: Deadline) -> Self {
-        Self { depth: header_depth(headers), deadline: Some(deadline), trace: headers.get(TRACEPARENT).cloned() }
+        Self {
+            depth: header_depth(headers),
+            deadline: Some(deadline),
+            trace: headers.get(TRACEPARENT).cloned(),
+            started: Some(CallStart::Exact(Instant::now())),
+        }
     }
 
     /// Adds depth and trace to a request of the function. A higher depth stays, and so does the function's own span.

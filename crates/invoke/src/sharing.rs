@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use http::uri::PathAndQuery;
+
 /// Which calls share with each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum SharingScope {
@@ -42,6 +44,59 @@ pub struct CacheOptions {
     pub hit_for_miss: Duration,
 }
 
+/// The content codings of the filter `compress`. Of those that a client accepts equally, the last one is used.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ContentCoding {
+    /// Not compressed.
+    Identity,
+    /// RFC 1952.
+    Gzip,
+    /// RFC 7932.
+    Brotli,
+    /// RFC 8878.
+    Zstd,
+}
+
+impl ContentCoding {
+    /// The coding with this name in `Accept-Encoding`.
+    pub fn from_name(name: &str) -> Option<Self> {
+        let all = [Self::Identity, Self::Gzip, Self::Brotli, Self::Zstd];
+        all.into_iter().find(|coding| coding.name().eq_ignore_ascii_case(name))
+    }
+
+    /// Its name in `Content-Encoding`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Identity => "identity",
+            Self::Gzip => "gzip",
+            Self::Brotli => "br",
+            Self::Zstd => "zstd",
+        }
+    }
+}
+
+/// Compression ratio against processor time. Nodes send the numbers to each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CompressionLevel {
+    /// The least time.
+    Fast = 0,
+    /// The default of the coding's library.
+    Default = 1,
+    /// The smallest result.
+    Best = 2,
+}
+
+/// How a route compresses replies for one client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Compression {
+    /// What the client prefers among the route's algorithms.
+    pub coding: ContentCoding,
+    /// The route's level.
+    pub level: CompressionLevel,
+    /// Smaller replies stay as they are.
+    pub min_size: u16,
+}
+
 /// How one call may share its reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharingOptions {
@@ -58,4 +113,10 @@ pub struct SharingOptions {
     /// Time limit of a shared execution, which may outlive the call that started it: the timeout of the route or
     /// function. `None`: the deadline of the call that started it.
     pub timeout: Option<Duration>,
+    /// What the client asked for, if the function's request does not show it. A purge names this path.
+    pub client_path: Option<PathAndQuery>,
+    /// The key lacks the host, so a purge of the path on any host applies.
+    pub is_for_any_host: bool,
+    /// Set if a stored reply may be returned in this compressed form.
+    pub compression: Option<Compression>,
 }

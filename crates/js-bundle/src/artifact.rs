@@ -8,11 +8,12 @@ use std::{
 use serde::Serialize;
 
 use crate::{
-    BundleError,
+    BundleError, Engine,
     compile::Format,
     graph::{ENTRY, Module, ModuleId, Target},
     lines::LineMap,
     link::is_service_worker,
+    missing::find_exclusive_need,
     scan::RequestKind,
 };
 
@@ -25,12 +26,21 @@ struct Artifact<'a> {
     /// The engine recognises a bundle by this first key.
     #[serde(rename = "onrush-bundle")]
     version: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    only_on: Option<OnlyOn>,
     entry: Cow<'a, str>,
     /// Always set. Stored bundles without it keep the order in which their cycles have run so far.
     standard_order: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_service_worker: bool,
     modules: Vec<BundledModule<'a>>,
+}
+
+/// Lets a node refuse the artifact for the other engine.
+#[derive(Serialize)]
+struct OnlyOn {
+    engine: Engine,
+    reason: String,
 }
 
 /// A specifier and the name of its module.
@@ -54,7 +64,7 @@ struct BundledModule<'a> {
     lines: Option<&'a LineMap>,
 }
 
-pub(crate) fn write(modules: &[Module]) -> Result<Vec<u8>, BundleError> {
+pub(crate) fn write(modules: &[Module], engine: Engine) -> Result<Vec<u8>, BundleError> {
     let mut bundled = Vec::new();
     let mut node_views = BTreeSet::new();
     for module in modules {
@@ -67,6 +77,7 @@ pub(crate) fn write(modules: &[Module]) -> Result<Vec<u8>, BundleError> {
     let entry = engine_name(&modules[ENTRY]);
     let artifact = Artifact {
         version: FORMAT_VERSION,
+        only_on: find_exclusive_need(modules, engine).map(|reason| OnlyOn { engine, reason }),
         entry,
         standard_order: true,
         is_service_worker: is_service_worker(modules),
@@ -128,7 +139,8 @@ fn provide_require<'a>(module: &mut BundledModule<'a>) -> BundledModule<'a> {
 fn find_node_views<'a>(module: &'a Module, modules: &'a [Module]) -> impl Iterator<Item = ModuleId> {
     module.requests().filter_map(move |(request, target)| {
         let Target::Module(id) = target else { return None };
-        let sees_default = request.members.is_some() || request.names.iter().any(|it| it.name == "default");
+        let sees_default = (request.members.is_some() && request.namespace.is_none())
+            || request.names.iter().any(|it| it.name == "default");
         let is_commonjs_file = modules[id].compiled.format == Format::CommonJs && !modules[id].text.is_empty();
         (module.compiled.is_declared_module && sees_default && is_commonjs_file).then_some(id)
     })

@@ -2,11 +2,17 @@
 
 use std::{collections::BTreeSet, path::PathBuf};
 
+use crate::Engine;
+
 /// The artifact of a function.
 #[derive(Debug, Clone)]
 pub struct Bundle {
     /// What is uploaded.
     pub bytes: Vec<u8>,
+    /// What it was bundled for.
+    pub engine: Engine,
+    /// If the options name no engine and this is `V8`: what the other one lacks, with file and line.
+    pub why_v8: Option<String>,
     /// The files that it was made from, with each `package.json`, `tsconfig.json` and source map that was read.
     pub files: Vec<PathBuf>,
     /// What may fail in a call, each with file and line.

@@ -1,7 +1,7 @@
 //! Turns one file into JavaScript that the engine can compile.
 
 mod classes; // fields and decorators as TypeScript lowers them
-mod data; // JSON and text
+mod data; // JSON, text and binary files
 mod decorators; // what lowered decorators call
 mod imports; // imports that name no value
 mod options; // what tsconfig.json asks for
@@ -15,12 +15,13 @@ use oxc_diagnostics::OxcDiagnostic;
 use oxc_semantic::SemanticBuilder;
 
 pub(crate) use self::{
-    data::{compile_json, compile_text},
+    data::{compile_data, compile_json, compile_text, compile_wasm},
     decorators::find_helper,
 };
 use crate::{
     file_kind::{extension, is_jsx, is_typescript},
     lines::LineMap,
+    options::Build,
     problems::{MAX_SHOWN, SourceFile},
     resolve::TsConfig,
     scan::{Edit, Scan, declared_exports, scan},
@@ -54,6 +55,7 @@ pub(crate) struct Script<'a> {
     /// Whether package.json says `"type": "module"`.
     pub(crate) is_type_module: bool,
     pub(crate) is_package: bool,
+    pub(crate) build: Build<'a>,
 }
 
 impl Script<'_> {
@@ -69,19 +71,23 @@ impl Script<'_> {
 /// The errors are complete descriptions.
 pub(crate) fn compile_script(script: Script<'_>) -> Result<Compiled, Vec<String>> {
     let mut compiled = compile_unedited(script)?;
-    if compiled.scan.edits.is_empty() {
-        return Ok(compiled);
-    }
-
-    let edited = apply_edits(script.file.text, &compiled.scan.edits);
-    if compiled.lines.is_none() {
-        compiled.code = edited;
-    } else {
-        // Edits are rare, so a second pass is cheaper to maintain than a second implementation on the syntax tree.
-        let second = compile_unedited(Script { file: SourceFile { text: &edited, ..script.file }, ..script })?;
-        compiled = Compiled { scan: compiled.scan, ..second };
+    if !compiled.scan.edits.is_empty() {
+        edit_script(script, &mut compiled)?;
     }
     Ok(compiled)
+}
+
+/// Makes the code anew from the file, with all edits of its scan.
+pub(crate) fn edit_script(script: Script<'_>, compiled: &mut Compiled) -> Result<(), Vec<String>> {
+    let edited = apply_edits(script.file.text, &compiled.scan.edits);
+    if is_typescript(script.path) || is_jsx(script.path) {
+        // Edits are rare, so a second pass is cheaper to maintain than a second implementation on the syntax tree.
+        let second = compile_unedited(Script { file: SourceFile { text: &edited, ..script.file }, ..script })?;
+        (compiled.code, compiled.lines) = (second.code, second.lines);
+    } else {
+        compiled.code = edited;
+    }
+    Ok(())
 }
 
 fn compile_unedited(script: Script<'_>) -> Result<Compiled, Vec<String>> {
@@ -93,12 +99,12 @@ fn compile_unedited(script: Script<'_>) -> Result<Compiled, Vec<String>> {
     let checked = SemanticBuilder::new().with_check_syntax_error(true).with_enum_eval(is_transformed).build(&program);
     check_diagnostics(script.file, checked.diagnostics.errors())?;
     let mut symbols = transform::Symbols { scoping: checked.semantic.into_scoping(), has_renamed: false };
-    let declared = declared_exports(&program, &symbols.scoping);
+    let declared = declared_exports(&program, &symbols.scoping, script.build);
     if is_transformed {
         symbols = transform::lower(&allocator, &mut program, symbols.scoping, script)?;
     }
 
-    let mut scan = scan(&program, &symbols.scoping, script.is_package);
+    let mut scan = scan(&program, &symbols.scoping, script.is_package, script.build);
     scan.type_exports = &declared - &scan.exports;
     if let Some(syntax) = scan.unsupported.first() {
         return Err(vec![script.file.describe(syntax.offset, syntax.message)]);
@@ -128,13 +134,19 @@ fn check_diagnostics<'d>(
     if described.is_empty() { Ok(()) } else { Err(described) }
 }
 
+/// An edit within an earlier one is skipped.
 fn apply_edits(text: &str, edits: &[Edit]) -> String {
-    let mut edited = text.to_owned();
+    let mut edits: Vec<_> = edits.iter().collect();
+    edits.sort_by_key(|edit| (edit.span.start, edit.span.end));
+    let mut edited = String::with_capacity(text.len());
+    let mut copied = 0;
     for edit in edits {
         let range = edit.span.start as usize..edit.span.end as usize;
+        let Some(before) = text.get(copied..range.start) else { continue };
         let line_feeds = "\n".repeat(text[range.clone()].matches('\n').count());
-        let width = range.len() - line_feeds.len();
-        edited.replace_range(range, &format!("{:width$}{line_feeds}", edit.text));
+        let padding = " ".repeat(range.len().saturating_sub(line_feeds.len() + edit.text.len()));
+        edited.extend([before, &edit.text, &padding, &line_feeds]);
+        copied = range.end;
     }
-    edited
+    edited + &text[copied..]
 }

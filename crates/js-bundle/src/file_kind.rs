@@ -2,30 +2,44 @@
 
 use std::path::Path;
 
-use crate::problems::NODE_ADVICE;
+use crate::{BundleRules, patterns::matches_path, problems::NODE_ADVICE};
 
 /// In the order in which they are tried for an import without extension.
 pub(crate) const SCRIPT_EXTENSIONS: [&str; 8] = ["tsx", "ts", "jsx", "js", "mts", "mjs", "cts", "cjs"];
 const TEXT_EXTENSIONS: [&str; 6] = ["txt", "html", "sql", "md", "css", "svg"];
+const DATA_EXTENSIONS: [&str; 12] =
+    ["bin", "ttf", "otf", "woff", "woff2", "png", "jpg", "jpeg", "gif", "webp", "avif", "ico"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FileKind {
     Script,
     Json,
     Text,
+    Data,
+    WebAssembly,
 }
 
 impl FileKind {
+    /// As [`Self::of`], unless a rule of the project matches the file.
+    pub(crate) fn by_rules(path: &Path, rules: &BundleRules) -> Result<Self, String> {
+        let kinds = [(&rules.text, Self::Text), (&rules.data, Self::Data), (&rules.wasm, Self::WebAssembly)];
+        let ruled = kinds.into_iter().find(|(patterns, _)| patterns.iter().any(|pattern| matches_path(pattern, path)));
+        ruled.map_or_else(|| Self::of(path), |(_, kind)| Ok(kind))
+    }
+
     /// The error is the reason why such a file cannot be a module.
     pub(crate) fn of(path: &Path) -> Result<Self, String> {
         match extension(path).as_str() {
             _ if is_declaration(path) => Err("only declares types; import it with `import type`".into()),
             "json" => Ok(Self::Json),
-            "wasm" => Err(format!("is WebAssembly, which the JavaScript engine cannot run; {NODE_ADVICE}")),
+            "wasm" => Ok(Self::WebAssembly),
             "node" => Err(format!("is a native addon; {NODE_ADVICE}")),
             other if other.is_empty() || SCRIPT_EXTENSIONS.contains(&other) => Ok(Self::Script),
             other if TEXT_EXTENSIONS.contains(&other) => Ok(Self::Text),
-            _ => Err(format!("is not JavaScript, TypeScript, JSON or text (.{})", TEXT_EXTENSIONS.join(" ."))),
+            other if DATA_EXTENSIONS.contains(&other) => Ok(Self::Data),
+            other => Err(format!(
+                "has no known type; to import its text or bytes, set bundle.text or bundle.data to [\"*.{other}\"]"
+            )),
         }
     }
 }

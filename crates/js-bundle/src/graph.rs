@@ -6,11 +6,16 @@ use std::{
 };
 
 use crate::{
-    BundleError,
-    compile::{Compiled, Script, compile_json, compile_script, compile_text, find_helper},
+    BundleError, Engine,
+    compile::{
+        Compiled, Script, compile_data, compile_json, compile_script, compile_text, compile_wasm, edit_script,
+        find_helper,
+    },
     entry::{EXAMPLE, Entry},
     file_kind::{FileKind, is_jsx, is_typescript},
     names::{FoundFile, Names},
+    namespaces,
+    options::Build,
     paths::{directory_of, file_name, relative, with_slashes},
     patterns::expand_templates,
     problems::{NODE_ADVICE, Problems, SourceFile},
@@ -26,6 +31,9 @@ const MAX_SOURCE_BYTES: u64 = 32 << 20;
 const MAX_MODULES: usize = 10_000;
 /// Starts the names of modules that have no file.
 const PROVIDED_PREFIX: &str = "onrush-bundle:/";
+
+/// Folders that builds write to, apart from hidden ones such as `.svelte-kit`.
+const BUILD_FOLDERS: [&str; 3] = ["_worker.js", "build", "dist"];
 
 /// An index into [`Graph::modules`].
 pub(crate) type ModuleId = usize;
@@ -43,6 +51,7 @@ pub(crate) struct Module {
     pub(crate) path: PathBuf,
     pub(crate) is_package: bool,
     pub(crate) importer: Option<ImportSite>,
+    pub(crate) reach: Reach,
     pub(crate) text: String,
     pub(crate) compiled: Compiled,
     /// Its errors have been reported, and its exports are unknown.
@@ -54,6 +63,17 @@ pub(crate) struct Module {
 }
 
 impl Module {
+    /// Whether it is in the project, but written by a build, which copies packages into it.
+    pub(crate) fn is_generated(&self) -> bool {
+        let mut folders = self.name.rsplit('/').skip(1);
+        !self.is_package && folders.any(|it| BUILD_FOLDERS.contains(&it) || (it.starts_with('.') && it != ".."))
+    }
+
+    /// Whether the user can act on a remark about its code.
+    pub(crate) fn is_authored(&self) -> bool {
+        !self.is_package && !self.is_generated()
+    }
+
     pub(crate) fn file(&self) -> SourceFile<'_> {
         SourceFile { name: &self.name, text: &self.text }
     }
@@ -77,9 +97,15 @@ pub(crate) enum Target {
 }
 
 /// Only exceeding a bound is an error here. Everything else goes to `problems`.
-pub(crate) fn follow_imports(entry: Entry, resolver: &Resolver, problems: &mut Problems) -> Result<Graph, BundleError> {
+pub(crate) fn follow_imports(
+    entry: Entry,
+    build: Build<'_>,
+    resolver: &Resolver,
+    problems: &mut Problems,
+) -> Result<Graph, BundleError> {
     let name = with_slashes(&relative(&entry.root, &entry.file));
     let mut walk = Walk {
+        build,
         resolver,
         problems,
         names: Names::new(entry.root),
@@ -97,6 +123,7 @@ pub(crate) fn follow_imports(entry: Entry, resolver: &Resolver, problems: &mut P
             continue;
         }
         walk.graph.modules[id].importer = importer;
+        walk.graph.modules[id].reach = reach;
         walk.visit(id, reach)?;
 
         let module = &walk.graph.modules[id];
@@ -107,10 +134,14 @@ pub(crate) fn follow_imports(entry: Entry, resolver: &Resolver, problems: &mut P
             }
         }
     }
+    for id in 0..walk.graph.modules.len() {
+        walk.provide_namespaces(id);
+    }
     Ok(walk.graph)
 }
 
 struct Walk<'a> {
+    build: Build<'a>,
     resolver: &'a Resolver,
     problems: &'a mut Problems,
     names: Names,
@@ -132,7 +163,7 @@ impl Walk<'_> {
 
         let module = &mut self.graph.modules[id];
         if !module.is_package {
-            expand_templates(&mut module.compiled.scan, directory_of(&module.path));
+            expand_templates(&mut module.compiled.scan, directory_of(&module.path), &self.build.options.rules);
         }
         let requests = std::mem::take(&mut self.graph.modules[id].compiled.scan.requests);
         for request in &requests {
@@ -146,6 +177,26 @@ impl Walk<'_> {
         self.graph.modules[id].compiled.scan.requests = requests;
         unresolved::report_computed_requests(&self.graph.modules[id], self.problems);
         Ok(())
+    }
+
+    /// Needs the format of each module that this one imports.
+    fn provide_namespaces(&mut self, id: ModuleId) {
+        let found = namespaces::find_namespaces(&self.graph.modules[id], &self.graph.modules);
+        for &(index, target) in found.iter().rev() {
+            let provider = namespaces::provide_namespace(&self.graph.modules[id], &self.graph.modules[target], target);
+            let key = PathBuf::from(&provider.name);
+            let known = self.by_path.get(&key).copied();
+            let provider = known.map_or_else(|| self.add_module(key, provider), Target::Module);
+            namespaces::redirect(&mut self.graph.modules[id], index, provider);
+        }
+        if found.is_empty() {
+            return;
+        }
+        let mut compiled = std::mem::take(&mut self.graph.modules[id].compiled);
+        let edited =
+            with_script(&self.graph.modules[id], self.build, self.resolver, |it| edit_script(it, &mut compiled));
+        self.graph.modules[id].compiled = compiled;
+        edited.err().into_iter().flatten().for_each(|error| self.problems.add_error(|| error));
     }
 
     fn check_bounds(&mut self, id: ModuleId) -> Result<(), BundleError> {
@@ -167,14 +218,23 @@ impl Walk<'_> {
     fn load(&mut self, id: ModuleId) -> Result<(), Vec<String>> {
         let module = &mut self.graph.modules[id];
         self.graph.files.insert(module.path.clone());
+        let kind = FileKind::by_rules(&module.path, &self.build.options.rules).map_err(|error| vec![error])?;
+        if matches!(kind, FileKind::Data | FileKind::WebAssembly) {
+            module.compiled = compile_binary(module, kind).map_err(|error| vec![error])?;
+            return Ok(());
+        }
         let invalid = if module.is_package { InvalidBytes::Replace } else { InvalidBytes::Refuse };
         module.text = read_text(&module.path, &module.name, invalid).map_err(|error| vec![error])?;
         if id == ENTRY && module.text.trim().is_empty() {
             return Err(vec![format!("{}:1: the file is empty; expected: {EXAMPLE}", module.name)]);
         }
 
-        module.compiled = compile(module, self.resolver)?;
-        if module.compiled.lines.is_none() && !module.is_package && FileKind::of(&module.path) == Ok(FileKind::Script) {
+        module.compiled = match kind {
+            FileKind::Json => compile_json(module.file()).map_err(|error| vec![error])?,
+            FileKind::Script => with_script(module, self.build, self.resolver, compile_script)?,
+            _ => compile_text(&module.text),
+        };
+        if module.compiled.lines.is_none() && !module.is_package && kind == FileKind::Script {
             module.compiled.lines =
                 source_map::find_lines(module.file(), &module.path, &self.names.root, &mut self.graph.files);
         }
@@ -187,8 +247,13 @@ impl Walk<'_> {
             return Ok(self.add_provided(specifier, code));
         }
         let syntax = if matches!(request.kind, RequestKind::Require(_)) { Syntax::Require } else { Syntax::Import };
-        let directory = directory_of(&self.graph.modules[importer].path);
-        let resolved = self.resolver.resolve(directory, specifier, syntax);
+        let options = self.build.options;
+        let (directory, name) = match options.rules.alias.get(specifier) {
+            Some(alias) => (options.directory.as_path(), alias.as_str()),
+            None => (directory_of(&self.graph.modules[importer].path), specifier),
+        };
+        // Builds for Workers mark files of WebAssembly with this suffix.
+        let resolved = self.resolver.resolve(directory, name.trim_end_matches("?module"), syntax);
         let is_server = matches!(request.kind, RequestKind::Import) && SERVER_MODULES.contains(&specifier);
         if is_server && matches!(resolved, Err(ResolveError::Builtin)) {
             return Ok(Target::Engine);
@@ -205,8 +270,12 @@ impl Walk<'_> {
         };
 
         let path = found.canonicalize().map_err(|error| ResolveError::Refused(error.to_string()))?;
-        FileKind::of(&path).map_err(|reason| ResolveError::Refused(format!("{} {reason}", file_name(&path))))?;
-        let is_relative = path == found && !Path::new(specifier).is_absolute();
+        let kind = FileKind::by_rules(&path, &options.rules);
+        let kind = kind.map_err(|reason| ResolveError::Refused(format!("{} {reason}", file_name(&path))))?;
+        if kind == FileKind::WebAssembly && self.build.engine == Engine::Snapshot {
+            return Err(ResolveError::WebAssembly);
+        }
+        let is_relative = path == found && name == specifier && !Path::new(specifier).is_absolute();
         Ok(self.add_file(FoundFile { path, is_installed, is_relative }, importer))
     }
 
@@ -236,24 +305,31 @@ impl Walk<'_> {
     }
 }
 
-fn compile(module: &Module, resolver: &Resolver) -> Result<Compiled, Vec<String>> {
+fn compile_binary(module: &Module, kind: FileKind) -> Result<Compiled, String> {
+    let bytes =
+        std::fs::read(&module.path).map_err(|error| format!("{}: cannot read the file: {error}", module.name))?;
+    if kind == FileKind::Data { Ok(compile_data(&bytes)) } else { compile_wasm(&module.name, &bytes) }
+}
+
+/// Calls `compile` with the module and the settings of its folder.
+fn with_script<T>(
+    module: &Module,
+    build: Build<'_>,
+    resolver: &Resolver,
+    compile: impl FnOnce(Script<'_>) -> Result<T, Vec<String>>,
+) -> Result<T, Vec<String>> {
     let Module { path, is_package, .. } = module;
     let single = |error| vec![error];
-    match FileKind::of(path).map_err(single)? {
-        FileKind::Json => compile_json(module.file()).map_err(single),
-        FileKind::Text => Ok(compile_text(&module.text)),
-        FileKind::Script => {
-            let directory = directory_of(path);
-            let needs_tsconfig = is_typescript(path) || is_jsx(path);
-            let tsconfig = needs_tsconfig.then(|| resolver.tsconfig(directory)).transpose().map_err(single)?;
-            let package = resolver.packages.find_nearest(directory).map_err(single)?;
-            compile_script(Script {
-                file: module.file(),
-                path,
-                tsconfig: &tsconfig.unwrap_or_default(),
-                is_type_module: package.is_some_and(|package| package.is_type_module()),
-                is_package: *is_package,
-            })
-        }
-    }
+    let directory = directory_of(path);
+    let needs_tsconfig = is_typescript(path) || is_jsx(path);
+    let tsconfig = needs_tsconfig.then(|| resolver.tsconfig(directory)).transpose().map_err(single)?;
+    let package = resolver.packages.find_nearest(directory).map_err(single)?;
+    compile(Script {
+        file: module.file(),
+        path,
+        tsconfig: &tsconfig.unwrap_or_default(),
+        is_type_module: package.is_some_and(|package| package.is_type_module()),
+        is_package: *is_package,
+        build,
+    })
 }

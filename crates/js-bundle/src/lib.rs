@@ -13,6 +13,8 @@ mod lines; // generated positions to source lines
 mod link; // imported names against exported names
 mod missing; // globals, exports and handlers that the engine lacks
 mod names; // module names without machine paths
+mod namespaces; // all exports of CommonJS as a namespace
+mod options; // the engine, and the project's rules
 mod paths; // lexical operations on paths
 mod patterns; // imports whose name is a template
 mod problems; // errors and warnings with file and line
@@ -24,12 +26,14 @@ mod steps; // from the entry to the artifact
 mod tests;
 mod text; // reads and decodes files
 mod unresolved; // whether a failed import refuses the bundle
+mod wrong_results; // what only seems to work on the snapshot engine
 
 use std::path::{Path, PathBuf};
 
 pub use self::{
     bundle_parts::{Bundle, Handler},
     file_kind::is_script,
+    options::{BundleOptions, BundleRules, Engine},
     resolve::json::parse_jsonc,
 };
 
@@ -45,16 +49,20 @@ pub struct BundleError(String);
 ///
 /// # Errors
 /// See [`BundleError`].
-pub fn bundle(source: &Path) -> Result<Bundle, BundleError> {
+pub fn bundle(source: &Path, options: &BundleOptions) -> Result<Bundle, BundleError> {
     let node_path = std::env::var_os("NODE_PATH").unwrap_or_default();
     let directories = std::env::split_paths(&node_path).filter_map(|path| path.canonicalize().ok()).collect();
-    bundle_with_node_path(source, directories)
+    bundle_with_node_path(source, options, directories)
 }
 
-fn bundle_with_node_path(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> {
+fn bundle_with_node_path(
+    source: &Path,
+    options: &BundleOptions,
+    node_path: Vec<PathBuf>,
+) -> Result<Bundle, BundleError> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("js-bundle".into()).stack_size(STACK_BYTES);
-        let running = thread.spawn_scoped(scope, || steps::build(source, node_path));
+        let running = thread.spawn_scoped(scope, || steps::build(source, options, node_path));
         let running = running.map_err(|error| BundleError(format!("cannot start the bundler's thread: {error}")))?;
         running.join().map_err(|_| BundleError(format!("{}: internal error in the bundler", source.display())))?
     })

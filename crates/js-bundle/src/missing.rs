@@ -3,28 +3,37 @@
 use std::collections::HashSet;
 
 use crate::{
+    Engine,
+    file_kind::extension,
     graph::{ENTRY, Module, ModuleId, Target},
     link::is_service_worker,
-    problems::{NODE_ADVICE, Problems},
-    resolve::{NATIVE_PACKAGES, SERVER_MODULES},
-    scan::{Features, Request},
-    unresolved::describe_importers,
+    problems::{Problems, V8_ADVICE},
+    resolve::{NATIVE_PACKAGES, SERVER_MODULES, is_engine_module},
+    scan::{Features, Request, RequestKind},
+    unresolved::{Reach, describe_importers},
 };
 
-/// A global of other runtimes.
+/// A global that at least one engine lacks.
 pub(crate) struct MissingGlobal {
     pub(crate) name: &'static str,
     advice: &'static str,
     /// Packages for browsers mention many globals in code that a server never runs.
     is_reported_in_packages: bool,
+    only_on: Option<Engine>,
 }
 
 const fn anywhere(name: &'static str, advice: &'static str) -> MissingGlobal {
-    MissingGlobal { name, advice, is_reported_in_packages: true }
+    MissingGlobal { name, advice, is_reported_in_packages: true, only_on: None }
 }
 
 const fn in_own_code(name: &'static str, advice: &'static str) -> MissingGlobal {
-    MissingGlobal { name, advice, is_reported_in_packages: false }
+    MissingGlobal { is_reported_in_packages: false, ..anywhere(name, advice) }
+}
+
+impl MissingGlobal {
+    const fn but_on(self, engine: Engine) -> Self {
+        Self { only_on: Some(engine), ..self }
+    }
 }
 
 const CHANNEL_ADVICE: &str = "hand clients to a channel, with `channels` in the manifest";
@@ -32,19 +41,23 @@ const HANDLER_ADVICE: &str = "export an object with `fetch`, whose second argume
 const BROWSER_ADVICE: &str = "it belongs in code for the browser";
 
 static MISSING_GLOBALS: &[MissingGlobal] = &[
-    anywhere("Intl.DisplayNames", NODE_ADVICE),
-    anywhere("Intl.DurationFormat", NODE_ADVICE),
-    anywhere("Intl.Locale", NODE_ADVICE),
-    anywhere("Intl.Segmenter", NODE_ADVICE),
-    anywhere("WebAssembly", NODE_ADVICE),
-    anywhere("URLPattern", "use a router, or the package urlpattern-polyfill"),
+    anywhere("Intl.DisplayNames", V8_ADVICE).but_on(Engine::V8),
+    anywhere("Intl.DurationFormat", V8_ADVICE).but_on(Engine::V8),
+    anywhere("Intl.Locale", V8_ADVICE).but_on(Engine::V8),
+    anywhere("Intl.Segmenter", V8_ADVICE).but_on(Engine::V8),
+    anywhere("WebAssembly", V8_ADVICE).but_on(Engine::V8),
+    anywhere("URLPattern", V8_ADVICE).but_on(Engine::V8),
+    anywhere("HTMLRewriter", "only the snapshot engine has it; use a package such as parse5").but_on(Engine::Snapshot),
     anywhere("WebSocketPair", CHANNEL_ADVICE),
-    in_own_code("WebSocket", CHANNEL_ADVICE),
-    in_own_code("EventSource", "read the body of a response to `fetch`"),
+    in_own_code("formatRange() of Intl", V8_ADVICE).but_on(Engine::V8),
+    in_own_code("formatRangeToParts() of Intl", V8_ADVICE).but_on(Engine::V8),
+    in_own_code("process.getBuiltinModule", V8_ADVICE).but_on(Engine::V8),
+    in_own_code("WebSocket", V8_ADVICE).but_on(Engine::V8),
+    in_own_code("EventSource", V8_ADVICE).but_on(Engine::V8),
+    in_own_code("MessageChannel", V8_ADVICE).but_on(Engine::V8),
+    in_own_code("BroadcastChannel", V8_ADVICE).but_on(Engine::V8),
+    in_own_code("Atomics", V8_ADVICE).but_on(Engine::V8),
     in_own_code("XMLHttpRequest", "use `fetch`"),
-    in_own_code("MessageChannel", NODE_ADVICE),
-    in_own_code("BroadcastChannel", NODE_ADVICE),
-    in_own_code("Atomics", NODE_ADVICE),
     in_own_code("addEventListener", HANDLER_ADVICE),
     in_own_code("FetchEvent", "listeners get a plain object; test its `type`"),
     in_own_code("Deno", HANDLER_ADVICE),
@@ -65,6 +78,19 @@ const CRYPTO_EXPORTS: &str = "argon2, argon2Sync, createHash, createHmac, getHas
 /// Must match the engine's `node/async_hooks.js`.
 const ASYNC_HOOKS_EXPORTS: &str = "AsyncLocalStorage, AsyncResource";
 
+/// What the engine's other modules of Node export. A test of the engine imports each name that they have.
+const BUFFER_EXPORTS: &str = "Blob, Buffer, File, INSPECT_MAX_BYTES, SlowBuffer, atob, btoa, constants, isAscii, \
+                              isUtf8, kMaxLength, kStringMaxLength";
+const EVENTS_EXPORTS: &str = "EventEmitter, captureRejectionSymbol, defaultMaxListeners, errorMonitor, \
+                              getEventListeners, getMaxListeners, listenerCount, on, once, setMaxListeners";
+const PATH_EXPORTS: &str = "basename, delimiter, dirname, extname, format, isAbsolute, join, normalize, parse, posix, \
+                            relative, resolve, sep, toNamespacedPath";
+const PROCESS_EXPORTS: &str = "arch, argv, cwd, emitWarning, env, execArgv, exit, hrtime, nextTick, pid, platform, \
+                               stderr, stdout, title, uptime, version, versions";
+const UTIL_EXPORTS: &str = "TextDecoder, TextEncoder, callbackify, debug, debuglog, deprecate, format, \
+                            formatWithOptions, inherits, inspect, isArray, isDeepStrictEqual, promisify, \
+                            stripVTControlCharacters, styleText, toUSVString, types";
+
 /// Must match the engine's `runtime/workers-module.js`.
 const WORKERS_EXPORTS: &str = "env, waitUntil";
 
@@ -76,25 +102,46 @@ pub(crate) fn find_missing_global(name: &str) -> Option<&'static MissingGlobal> 
     MISSING_GLOBALS.iter().find(|global| global.name == name)
 }
 
-pub(crate) fn report_missing(modules: &[Module], problems: &mut Problems) {
+pub(crate) fn report_missing(modules: &[Module], engine: Engine, problems: &mut Problems) {
     report_handlers(&modules[ENTRY], problems);
-    report_globals(modules, problems);
+    report_globals(modules, engine, problems);
     report_platform_data(modules, problems);
     let has_server = engine_requests(modules).any(|(_, request)| request.specifier == "cloudflare:node");
     for (id, request) in engine_requests(modules) {
-        if has_server || !SERVER_MODULES.contains(&request.specifier.as_str()) {
+        let specifier = request.specifier.as_str();
+        if engine == Engine::V8 && !specifier.starts_with("cloudflare:") {
+            continue;
+        }
+        if has_server || !SERVER_MODULES.contains(&specifier) {
             report_exports(modules, id, request, problems);
         } else {
             let message = format!(
-                "cannot import {:?}: scripts have only its server, for httpServerHandler of cloudflare:node; \
-                 {NODE_ADVICE}",
-                request.specifier
+                "cannot import {specifier:?}: the snapshot engine has only its server, for httpServerHandler of \
+                 cloudflare:node; {V8_ADVICE}"
             );
             let describe = || modules[id].file().describe(request.offset, &message) + &describe_importers(modules, id);
+            problems.note_lack(modules[id].file(), request.offset, &format!("imports {specifier}"));
             problems.add_error(describe);
         }
     }
     report_native_packages(modules, problems);
+}
+
+/// Why the bundle would not even start on the other engine, if an import shows that.
+pub(crate) fn find_exclusive_need(modules: &[Module], engine: Engine) -> Option<String> {
+    modules.iter().find_map(|module| {
+        let mut imports = module.requests().filter(|(request, _)| request.kind == RequestKind::Import);
+        let (request, _) = imports.find(|(request, target)| {
+            let specifier = request.specifier.as_str();
+            match (engine, target) {
+                (Engine::Snapshot, Target::Engine) => NATIVE_PACKAGES.contains(&specifier),
+                (Engine::V8, Target::Engine) => !is_engine_module(specifier) && !SERVER_MODULES.contains(&specifier),
+                (Engine::V8, Target::Module(id)) => extension(&modules[*id].path) == "wasm",
+                _ => false,
+            }
+        })?;
+        Some(format!("{} imports {}", module.file().locate(request.offset), request.specifier))
+    })
 }
 
 /// The imports of the engine's modules, each with its importer.
@@ -138,7 +185,7 @@ fn report_platform_data(modules: &[Module], problems: &mut Problems) {
     }
 
     let mut report_first = |find: fn(&Features) -> Option<u32>, message: &str| {
-        let mut own_code = modules.iter().filter(|module| !module.is_package);
+        let mut own_code = modules.iter().filter(|module| module.is_authored());
         if let Some((module, offset)) = own_code.find_map(|it| Some((it, find(&it.compiled.scan.features)?))) {
             problems.add_warning(|| module.file().describe(offset, message));
         }
@@ -151,21 +198,42 @@ fn report_platform_data(modules: &[Module], problems: &mut Problems) {
 }
 
 /// Reports the first use of each global, in the user's code if there is one.
-fn report_globals(modules: &[Module], problems: &mut Problems) {
+fn report_globals(modules: &[Module], engine: Engine, problems: &mut Problems) {
     let polyfills = modules.iter().flat_map(|module| &module.compiled.scan.features.assigned_globals);
     let mut settled: HashSet<&str> = polyfills.copied().collect();
     settled.extend(is_service_worker(modules).then_some("addEventListener"));
     let mut ids: Vec<ModuleId> = (0..modules.len()).collect();
     ids.sort_by_key(|id| modules[*id].is_package);
 
+    let is_missing = |module: &Module, global: &MissingGlobal| {
+        global.only_on != Some(engine) && !module.compiled.scan.features.tested_globals.contains(global.name)
+    };
+    let describe = |id: ModuleId, offset: u32, lead: &str, global: &MissingGlobal| {
+        let message = format!("{lead}{} is not available; {}", global.name, global.advice);
+        modules[id].file().describe(offset, &message) + &describe_importers(modules, id)
+    };
+
+    // These would fail the deploy on the node. The global `WebSocket` exists, and only its constructor throws.
+    for &id in ids.iter().filter(|id| modules[**id].reach == Reach::Always) {
+        for &(global, offset) in &modules[id].compiled.scan.features.eager_globals {
+            let is_on_v8 = global.only_on == Some(Engine::V8) && global.name != "WebSocket";
+            if is_on_v8 && is_missing(&modules[id], global) && settled.insert(global.name) {
+                problems.note_lack(modules[id].file(), offset, &format!("uses {}", global.name));
+                problems.add_error(|| describe(id, offset, "", global));
+            }
+        }
+    }
     for id in ids {
         let module = &modules[id];
-        let features = &module.compiled.scan.features;
-        for &(global, offset) in &features.used_globals {
-            let is_relevant = global.is_reported_in_packages || !module.is_package;
-            if is_relevant && !features.tested_globals.contains(global.name) && settled.insert(global.name) {
-                let message = format!("this throws if it runs: {} is not available; {}", global.name, global.advice);
-                problems.add_warning(|| module.file().describe(offset, &message) + &describe_importers(modules, id));
+        for &(global, offset) in &module.compiled.scan.features.used_globals {
+            let is_relevant = global.is_reported_in_packages || module.is_authored();
+            if !is_relevant || !is_missing(module, global) || !settled.insert(global.name) {
+                continue;
+            }
+            if global.only_on == Some(Engine::Snapshot) && module.is_authored() {
+                problems.add_error(|| describe(id, offset, "", global));
+            } else {
+                problems.add_warning(|| describe(id, offset, "this throws if it runs: ", global));
             }
         }
     }
@@ -173,23 +241,34 @@ fn report_globals(modules: &[Module], problems: &mut Problems) {
 
 /// Checks the names that are imported from a module of which the engine has only a part.
 fn report_exports(modules: &[Module], importer: ModuleId, request: &Request, problems: &mut Problems) {
-    let exports = match request.specifier.as_str() {
-        "async_hooks" | "node:async_hooks" => ASYNC_HOOKS_EXPORTS,
-        "crypto" | "node:crypto" => CRYPTO_EXPORTS,
+    let specifier = request.specifier.as_str();
+    let is_evaluated = modules[importer].reach == Reach::Always;
+    let exports = match specifier.trim_start_matches("node:") {
+        "async_hooks" => ASYNC_HOOKS_EXPORTS,
+        "crypto" => CRYPTO_EXPORTS,
         "cloudflare:workers" => WORKERS_EXPORTS,
         "cloudflare:node" => NODE_SERVER_EXPORTS,
-        "http" | "node:http" => HTTP_EXPORTS,
+        "http" => HTTP_EXPORTS,
+        "buffer" if is_evaluated => BUFFER_EXPORTS,
+        "events" if is_evaluated => EVENTS_EXPORTS,
+        "path" if is_evaluated => PATH_EXPORTS,
+        "process" if is_evaluated => PROCESS_EXPORTS,
+        "util" if is_evaluated => UTIL_EXPORTS,
         _ => return,
     };
+    let is_on_v8 = !specifier.starts_with("cloudflare:");
     let is_missing = |name: &str| name != "default" && !exports.split(", ").any(|export| export == name);
     let describe = |lead: &str, name: &str, offset: u32| {
-        let message = format!("{lead}{} has no {name} here, only {exports}", request.specifier);
-        let advice =
-            if exports == CRYPTO_EXPORTS { format!("; use Web Crypto, or {NODE_ADVICE}") } else { String::new() };
+        let message = format!("{lead}{specifier} has no {name} here, only {exports}");
+        let advice = if is_on_v8 { format!("; {V8_ADVICE}") } else { String::new() };
         modules[importer].file().describe(offset, &(message + &advice)) + &describe_importers(modules, importer)
     };
 
     for imported in request.names.iter().filter(|imported| is_missing(&imported.name)) {
+        if is_on_v8 {
+            let need = format!("imports {} from {specifier}", imported.name);
+            problems.note_lack(modules[importer].file(), imported.offset, &need);
+        }
         problems.add_error(|| describe("", &imported.name, imported.offset));
     }
     for member in request.members.iter().flatten().filter(|member| is_missing(member)) {

@@ -3,6 +3,7 @@
 use std::{fs, path::Path};
 
 use crate::{
+    BundleRules,
     file_kind::FileKind,
     scan::{Request, Scan},
 };
@@ -11,9 +12,9 @@ use crate::{
 const WILDCARD: &str = "\0";
 
 /// Replaces each computed request that matches files by a request for each of them.
-pub(crate) fn expand_templates(scan: &mut Scan, directory: &Path) {
+pub(crate) fn expand_templates(scan: &mut Scan, directory: &Path, rules: &BundleRules) {
     scan.computed_requests.retain(|computed| {
-        let specifiers = find_matches(&computed.parts.join(WILDCARD), directory);
+        let specifiers = find_matches(&computed.parts.join(WILDCARD), directory, rules);
         scan.requests
             .extend(specifiers.iter().map(|specifier| Request::new(specifier, computed.offset, computed.kind)));
         specifiers.is_empty()
@@ -21,7 +22,7 @@ pub(crate) fn expand_templates(scan: &mut Scan, directory: &Path) {
 }
 
 /// A pattern must name a folder and an extension. Any other could take in the whole project, with its tools.
-fn find_matches(pattern: &str, directory: &Path) -> Vec<String> {
+fn find_matches(pattern: &str, directory: &Path, rules: &BundleRules) -> Vec<String> {
     let Some((start, _)) = pattern.split_once(WILDCARD) else { return Vec::new() };
     let Some((folder, _)) = start.rsplit_once('/') else { return Vec::new() };
     let is_relative = folder.starts_with("./") || folder.starts_with("../");
@@ -34,7 +35,10 @@ fn find_matches(pattern: &str, directory: &Path) -> Vec<String> {
     for segment in pattern[folder.len() + 1..].split('/') {
         found = found.iter().flat_map(|parent| list_matches(directory, parent, segment)).collect();
     }
-    found.retain(|specifier| directory.join(specifier).is_file() && FileKind::of(Path::new(specifier)).is_ok());
+    found.retain(|specifier| {
+        let file = directory.join(specifier);
+        file.is_file() && FileKind::by_rules(&file, rules).is_ok()
+    });
     found.sort_unstable();
     found
 }
@@ -46,6 +50,12 @@ fn list_matches(directory: &Path, parent: &str, segment: &str) -> Vec<String> {
         .filter(|name| !name.starts_with('.') && is_match(segment, name))
         .map(|name| format!("{parent}/{name}"))
         .collect()
+}
+
+/// Whether the path ends with the pattern, in which `*` is any text and `**/` any folders.
+pub(crate) fn matches_path(pattern: &str, path: &Path) -> bool {
+    let pattern = pattern.trim_start_matches("./").trim_start_matches("**/").trim_end_matches("?module");
+    is_match(&format!("*/{pattern}").replace("**/", "*").replace('*', WILDCARD), &path.to_string_lossy())
 }
 
 fn is_match(segment: &str, name: &str) -> bool {

@@ -3,6 +3,7 @@
 use crate::BundleError;
 
 pub(crate) const NODE_ADVICE: &str = "run the function as a Node program (runtime = \"nodejs\")";
+pub(crate) const V8_ADVICE: &str = "set engine = \"v8\" (or --engine v8)";
 /// The number of errors, and of warnings, that are shown.
 pub(crate) const MAX_SHOWN: usize = 10;
 /// Characters shown on each side of the position. A minified line has megabytes.
@@ -53,6 +54,8 @@ impl<'a> SourceFile<'a> {
 pub(crate) struct Problems {
     errors: BoundedList,
     warnings: BoundedList,
+    /// The first error that the engine `v8` would not have, as a clause such as `a.js:1 imports node:fs`.
+    pub(crate) first_lack: Option<String>,
 }
 
 impl Problems {
@@ -60,12 +63,17 @@ impl Problems {
         self.errors.push(describe);
     }
 
+    /// Notes that the error which is added next is for something that only the engine `v8` has.
+    pub(crate) fn note_lack(&mut self, file: SourceFile<'_>, offset: u32, need: &str) {
+        self.first_lack.get_or_insert_with(|| format!("{} {need}", file.locate(offset)));
+    }
+
     pub(crate) fn add_warning(&mut self, describe: impl FnOnce() -> String) {
         self.warnings.push(describe);
     }
 
     /// Fails if there is an error.
-    pub(crate) fn into_warnings(self) -> Result<Vec<String>, BundleError> {
+    pub(crate) fn take_warnings(&mut self) -> Result<Vec<String>, BundleError> {
         if self.errors.shown.is_empty() {
             return Ok(self.warnings.finish("warnings"));
         }
@@ -92,8 +100,8 @@ impl BoundedList {
         }
     }
 
-    fn finish(mut self, noun: &str) -> Vec<String> {
+    fn finish(&mut self, noun: &str) -> Vec<String> {
         self.shown.extend(self.has_more.then(|| format!("only the first {MAX_SHOWN} {noun} are shown")));
-        self.shown
+        std::mem::take(&mut self.shown)
     }
 }

@@ -17,7 +17,7 @@ use std::{
 };
 
 pub(crate) use self::{
-    builtins::{ENGINE_MODULES, NATIVE_PACKAGES, SERVER_MODULES},
+    builtins::{ENGINE_MODULES, NATIVE_PACKAGES, SERVER_MODULES, is_engine_module, is_v8_module},
     files::{find_file, find_other_case},
     tsconfig::TsConfig,
 };
@@ -26,7 +26,10 @@ use self::{
     package::{Package, Packages},
     tsconfig::TsConfigs,
 };
-use crate::paths::{directory_of, is_in_node_modules, normalize};
+use crate::{
+    Engine,
+    paths::{directory_of, is_in_node_modules, normalize},
+};
 
 /// Selects the conditions of `exports`, and the order of the main fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -40,8 +43,7 @@ pub(crate) enum Resolution {
     File(PathBuf),
     /// A file that was found through `node_modules` or `NODE_PATH`.
     PackageFile(PathBuf),
-    /// The specifier of one of [`ENGINE_MODULES`] or [`NATIVE_PACKAGES`]. It differs from the importer's if
-    /// package.json maps that.
+    /// The specifier of a module that the engine has. It differs from the importer's if package.json maps that.
     Engine(String),
     /// Switched off by `false` in a `browser` map.
     Empty,
@@ -53,6 +55,8 @@ pub(crate) enum ResolveError {
     /// A module of Node or another runtime.
     Builtin,
     Url,
+    /// A file for the engine `v8` only.
+    WebAssembly,
     /// The reason why the specifier has no usable target.
     Refused(String),
     /// The complete description of a broken package.json or tsconfig.json.
@@ -71,11 +75,12 @@ pub(crate) struct Resolver {
     pub(crate) packages: Packages,
     tsconfigs: TsConfigs,
     node_path: Vec<PathBuf>,
+    engine: Engine,
 }
 
 impl Resolver {
-    pub(crate) fn new(node_path: Vec<PathBuf>) -> Self {
-        Self { packages: Packages::default(), tsconfigs: TsConfigs::default(), node_path }
+    pub(crate) fn new(node_path: Vec<PathBuf>, engine: Engine) -> Self {
+        Self { packages: Packages::default(), tsconfigs: TsConfigs::default(), node_path, engine }
     }
 
     /// `directory` is the importer's, and canonical.
@@ -110,7 +115,7 @@ impl Resolver {
     }
 
     fn resolve_bare(&self, directory: &Path, specifier: &str, syntax: Syntax) -> Resolved {
-        if builtins::is_engine_module(specifier) {
+        if is_engine_module(specifier) {
             return Ok(Resolution::Engine(specifier.to_owned()));
         }
         for candidate in self.tsconfig(directory)?.candidates(specifier) {
@@ -120,13 +125,22 @@ impl Resolver {
             }
         }
 
+        if self.engine == Engine::V8 && is_v8_module(specifier) {
+            return Ok(Resolution::Engine(specifier.to_owned()));
+        }
         if specifier.starts_with('#') {
             return self.resolve_private(directory, specifier, syntax);
         }
         match specifier.split_once(':') {
             Some(("node" | "cloudflare" | "bun" | "workerd", _)) => Err(ResolveError::Builtin),
             Some(_) => Err(ResolveError::Url),
-            None if NATIVE_PACKAGES.contains(&specifier) => Ok(Resolution::Engine(specifier.to_owned())),
+            None if self.engine == Engine::Snapshot && NATIVE_PACKAGES.contains(&specifier) => {
+                Ok(Resolution::Engine(specifier.to_owned()))
+            }
+            None if NATIVE_PACKAGES.contains(&specifier) && specifier != "bcryptjs" => Err(ResolveError::Refused(
+                "it is a native addon, which only the snapshot engine replaces; use bcryptjs, or scrypt of node:crypto"
+                    .into(),
+            )),
             None => self.resolve_package(directory, specifier, syntax),
         }
     }

@@ -2,7 +2,9 @@
 
 mod commonjs; // the names that CommonJS assigns
 mod declarations; // `import` and `export`
+mod define; // constants of the project
 mod features; // what a module expects of its runtime
+mod intl; // locales, and members of `Intl`
 mod visitor; // `require`, `import()` and namespaces
 
 use std::collections::BTreeSet;
@@ -12,8 +14,13 @@ use oxc_ast_visit::Visit;
 use oxc_semantic::Scoping;
 use oxc_span::Span;
 
-pub(crate) use self::features::Features;
 use self::visitor::Scanner;
+pub(crate) use self::{
+    define::check_definitions,
+    features::Features,
+    intl::{LocaleUse, NamedLocale},
+};
+use crate::options::Build;
 
 #[derive(Default)]
 pub(crate) struct Scan {
@@ -50,12 +57,37 @@ pub(crate) struct Request {
     pub(crate) members: Option<BTreeSet<String>>,
     /// `export * from`, or one of its CommonJS forms.
     pub(crate) is_star_export: bool,
+    /// How the module takes the target's namespace as a value, and where the specifier is.
+    pub(crate) namespace: Option<(NamespaceSyntax, Span)>,
+}
+
+/// A way to get a namespace.
+pub(crate) enum NamespaceSyntax {
+    /// The span is that of `* as name`.
+    Import { span: Span, name: String },
+    /// The span is that of `export * as name from`.
+    Export { span: Span, name: String },
+    /// The empty span after `import()`.
+    Call { end: Span },
 }
 
 impl Request {
     pub(crate) fn new(specifier: &str, offset: u32, kind: RequestKind) -> Self {
         let members = (kind == RequestKind::DynamicImport).then(BTreeSet::new);
-        Self { specifier: specifier.to_owned(), offset, kind, names: Vec::new(), members, is_star_export: false }
+        Self {
+            specifier: specifier.to_owned(),
+            offset,
+            kind,
+            names: Vec::new(),
+            members,
+            is_star_export: false,
+            namespace: None,
+        }
+    }
+
+    /// A `require` in code that the bundler provides.
+    pub(crate) fn required(specifier: &str) -> Self {
+        Self::new(specifier, 0, RequestKind::Require(Guard::None))
     }
 }
 
@@ -88,28 +120,39 @@ pub(crate) struct UnsupportedSyntax {
     pub(crate) message: &'static str,
 }
 
-/// A replacement that is at most as long as the span. The rest is blanked, so no position moves.
+/// A replacement of one line. A shorter one is padded, so that only a longer one moves columns, and none moves lines.
 pub(crate) struct Edit {
     pub(crate) span: Span,
-    pub(crate) text: &'static str,
+    pub(crate) text: String,
+}
+
+impl Edit {
+    pub(crate) fn new(span: Span, text: impl Into<String>) -> Self {
+        Self { span, text: text.into() }
+    }
 }
 
 /// The names in a module's `export` declarations. Before types are removed, theirs are among them.
-pub(crate) fn declared_exports(program: &Program<'_>, scoping: &Scoping) -> BTreeSet<String> {
-    scan_declarations(program, scoping, false).finish().exports
+pub(crate) fn declared_exports(program: &Program<'_>, scoping: &Scoping, build: Build<'_>) -> BTreeSet<String> {
+    scan_declarations(program, scoping, false, build).finish().exports
 }
 
 /// In a package, `process.env.NODE_ENV` is `"production"`, which keeps development builds out of the bundle.
-pub(crate) fn scan(program: &Program<'_>, scoping: &Scoping, is_package: bool) -> Scan {
-    let mut scanner = scan_declarations(program, scoping, is_package);
+pub(crate) fn scan(program: &Program<'_>, scoping: &Scoping, is_package: bool, build: Build<'_>) -> Scan {
+    let mut scanner = scan_declarations(program, scoping, is_package, build);
     scanner.visit_program(program);
     scanner.scan.features.default_members = features::find_default_members(program);
     scanner.scan.features.takes_context = features::takes_context(program);
     scanner.finish()
 }
 
-fn scan_declarations<'s>(program: &Program<'_>, scoping: &'s Scoping, is_package: bool) -> Scanner<'s> {
-    let mut scanner = Scanner::new(scoping, program.source_type.is_module(), is_package);
+fn scan_declarations<'s>(
+    program: &Program<'_>,
+    scoping: &'s Scoping,
+    is_package: bool,
+    build: Build<'s>,
+) -> Scanner<'s> {
+    let mut scanner = Scanner::new(scoping, program.source_type.is_module(), is_package, build);
     for declaration in program.body.iter().filter_map(|statement| statement.as_module_declaration()) {
         scanner.scan_declaration(declaration);
     }

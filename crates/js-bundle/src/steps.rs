@@ -5,31 +5,55 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{Bundle, BundleError, Handler, artifact, entry, graph, link, missing, problems, resolve};
+use crate::{
+    Bundle, BundleError, BundleOptions, Engine, Handler, artifact, entry, graph, link, missing, options::Build,
+    problems::Problems, resolve::Resolver, scan::check_definitions, wrong_results,
+};
 
 /// Finding the line of each one scans the file.
 const MAX_HANDLERS: usize = 64;
 
-pub(crate) fn build(source: &Path, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> {
-    let resolver = resolve::Resolver::new(node_path);
-    let entry = entry::find_entry(source, &resolver).map_err(BundleError)?;
-    let mut problems = problems::Problems::default();
-    let mut graph = graph::follow_imports(entry, &resolver, &mut problems)?;
-    link::link(&mut graph.modules, &mut problems);
-    missing::report_missing(&graph.modules, &mut problems);
+pub(crate) fn build(source: &Path, options: &BundleOptions, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> {
+    check_definitions(&options.rules.define).map_err(BundleError)?;
+    let attempt = |engine, problems: &mut Problems| {
+        build_for(source, Build { engine, options }, &Resolver::new(node_path.clone(), engine), problems)
+    };
+    let mut problems = Problems::default();
+    let first = attempt(options.engine.unwrap_or(Engine::Snapshot), &mut problems);
+    let Some(why) = problems.first_lack.filter(|_| options.engine.is_none()) else { return first };
+    match attempt(Engine::V8, &mut Problems::default()) {
+        Ok(bundle) => Ok(Bundle { why_v8: Some(why), ..bundle }),
+        Err(error) => Err(BundleError(format!("{error}\nThe engine is v8, because {why}"))),
+    }
+}
+
+fn build_for(
+    source: &Path,
+    build: Build<'_>,
+    resolver: &Resolver,
+    problems: &mut Problems,
+) -> Result<Bundle, BundleError> {
+    let entry = entry::find_entry(source, resolver).map_err(BundleError)?;
+    let mut graph = graph::follow_imports(entry, build, resolver, problems)?;
+    link::link(&mut graph.modules, problems);
+    missing::report_missing(&graph.modules, build.engine, problems);
+    if build.engine == Engine::Snapshot {
+        wrong_results::report_wrong_results(&graph.modules, build.options.engine.is_some(), problems);
+    }
     for base in resolver.missing_tsconfigs() {
         problems.add_warning(|| {
             format!("tsconfig.json extends {base:?}, which is not installed, so its options do not apply; install it")
         });
     }
 
-    let warnings = problems.into_warnings()?;
+    let warnings = problems.take_warnings()?;
     graph.files.extend(resolver.config_files());
     let handlers = list_handlers(&graph.modules[graph::ENTRY]);
     let variables = list_variables(&graph.modules);
     let origin_fetch = find_origin_fetch(&graph.modules);
-    let bytes = artifact::write(&graph.modules)?;
-    Ok(Bundle { bytes, files: graph.files.into_iter().collect(), warnings, handlers, variables, origin_fetch })
+    let bytes = artifact::write(&graph.modules, build.engine)?;
+    let files = graph.files.into_iter().collect();
+    Ok(Bundle { bytes, engine: build.engine, why_v8: None, files, warnings, handlers, variables, origin_fetch })
 }
 
 fn list_variables(modules: &[graph::Module]) -> BTreeSet<String> {

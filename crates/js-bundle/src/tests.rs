@@ -1,17 +1,19 @@
 //! Bundles projects in temporary directories.
 
 mod commonjs;
+mod engines;
 mod errors;
 mod missing;
 mod output;
 mod resolution;
+mod rules;
 mod tsconfig;
 
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::{Bundle, BundleError, bundle_with_node_path};
+use crate::{Bundle, BundleError, BundleOptions, Engine, bundle_with_node_path};
 
 /// Paths and their content. The first is the entry.
 type Files<'a> = &'a [(&'a str, &'a str)];
@@ -19,13 +21,22 @@ type Files<'a> = &'a [(&'a str, &'a str)];
 struct Project {
     directory: tempfile::TempDir,
     entry: String,
+    options: BundleOptions,
 }
 
 impl Project {
     fn new(files: Files<'_>) -> Self {
-        let project = Self { directory: tempfile::tempdir().unwrap(), entry: files[0].0.to_owned() };
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        let options = BundleOptions { engine: Some(Engine::Snapshot), directory: root, ..BundleOptions::default() };
+        let project = Self { directory, entry: files[0].0.to_owned(), options };
         files.iter().for_each(|(name, text)| project.write(name, text));
         project
+    }
+
+    fn on(mut self, engine: Option<Engine>) -> Self {
+        self.options.engine = engine;
+        self
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -44,7 +55,7 @@ impl Project {
 
     /// The directory `global` is the `NODE_PATH`.
     fn bundle_from(&self, source: &str) -> Result<Bundle, BundleError> {
-        bundle_with_node_path(&self.path(source), vec![self.path("global")])
+        bundle_with_node_path(&self.path(source), &self.options, vec![self.path("global")])
     }
 
     fn bundle(&self) -> Bundle {

@@ -5,17 +5,18 @@
 use crate::{
     graph::{Module, ModuleId},
     paths::{directory_of, relative, with_slashes},
-    problems::{NODE_ADVICE, Problems},
-    resolve::{ENGINE_MODULES, ResolveError, find_other_case},
-    scan::{Guard, Request, RequestKind},
+    problems::{Problems, V8_ADVICE},
+    resolve::{ENGINE_MODULES, ResolveError, find_other_case, is_v8_module},
+    scan::{ComputedRequest, Guard, Request, RequestKind},
 };
 
 /// Importers shown from each end of a chain.
 const CHAIN_ENDS: usize = 4;
 
 /// How certain it is that a module is evaluated.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reach {
+    #[default]
     Always,
     /// The user's code loads it on demand.
     OnDemand,
@@ -52,19 +53,34 @@ impl Failure<'_> {
             return problems.add_error(|| description.clone());
         }
         match self.severity(reach) {
-            Severity::Error => problems.add_error(|| self.describe("cannot import")),
+            Severity::Error => {
+                let Request { specifier, offset, .. } = self.request;
+                if self.works_on_v8() {
+                    problems.note_lack(self.modules[self.importer].file(), *offset, &format!("imports {specifier}"));
+                }
+                problems.add_error(|| self.describe("cannot import"));
+            }
             Severity::Warning => problems.add_warning(|| self.describe("this throws if it runs: cannot import")),
             Severity::Silent => {}
+        }
+    }
+
+    fn works_on_v8(&self) -> bool {
+        match self.error {
+            ResolveError::Builtin => is_v8_module(&self.request.specifier),
+            ResolveError::WebAssembly => true,
+            _ => false,
         }
     }
 
     fn severity(&self, reach: Reach) -> Severity {
         let is_missing = matches!(self.error, ResolveError::MissingFile(_) | ResolveError::MissingPackage(_));
         let is_package = self.modules[self.importer].is_package;
+        let is_authored = self.modules[self.importer].is_authored();
         match (self.request.kind, is_package) {
             // The engine links every ES module at the deploy, whether or not it is evaluated.
             (RequestKind::Import, _) | (RequestKind::Require(Guard::None), false) => Severity::Error,
-            (RequestKind::Require(Guard::Condition), false) if is_missing => Severity::Error,
+            (RequestKind::Require(Guard::Condition), false) if is_missing && is_authored => Severity::Error,
             (RequestKind::Require(Guard::Try), false) if is_missing => Severity::Silent,
             (_, false) => Severity::Warning,
             (_, true) if reach == Reach::PackageCondition => Severity::Silent,
@@ -100,10 +116,12 @@ impl Failure<'_> {
             ResolveError::Builtin if specifier.starts_with("cloudflare:") => {
                 "of Cloudflare's modules, only parts of cloudflare:workers and cloudflare:node exist here".into()
             }
-            ResolveError::Builtin => {
+            ResolveError::Builtin if self.works_on_v8() => {
                 let available = ENGINE_MODULES.join(", ");
-                format!("the only built-in modules are Node's {available}; {NODE_ADVICE}")
+                format!("of Node's modules, the snapshot engine has only {available}; {V8_ADVICE}")
             }
+            ResolveError::Builtin => "no engine has this module".into(),
+            ResolveError::WebAssembly => format!("the snapshot engine cannot run WebAssembly; {V8_ADVICE}"),
             ResolveError::Url => "URLs are not fetched; install the package with npm, and import its name".into(),
             ResolveError::Refused(reason) | ResolveError::Config(reason) => reason.clone(),
         }
@@ -112,7 +130,10 @@ impl Failure<'_> {
 
 pub(crate) fn report_computed_requests(module: &Module, problems: &mut Problems) {
     let message = "this import is not followed, because its name is computed; write the name as a string";
-    for request in module.compiled.scan.computed_requests.iter().filter(|_| !module.is_package) {
+    // Frameworks leave code for the browser in their builds, which imports by URL.
+    let is_relevant =
+        |request: &&ComputedRequest| module.is_authored() || (!module.is_package && !request.parts.is_empty());
+    for request in module.compiled.scan.computed_requests.iter().filter(is_relevant) {
         problems.add_warning(|| module.file().describe(request.offset, message));
     }
 }

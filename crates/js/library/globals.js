@@ -9,7 +9,7 @@ import * as caches from "./runtime/caches.js";
 import { localeCompare } from "./runtime/collation.js";
 import { HTMLRewriter } from "./runtime/html/rewriter.js";
 import * as identityStreams from "./runtime/identity-streams.js";
-import { formatStack } from "./runtime/stack-trace.js";
+import { formatStack, withCaller } from "./runtime/stack-trace.js";
 import { reportUncaught } from "./runtime/uncaught.js";
 import * as blob from "./web/blob.js";
 import * as compression from "./web/compression.js";
@@ -42,6 +42,7 @@ const GLOBALS = {
   Buffer,
   HTMLRewriter,
   Intl: intl,
+  fetch: withCaller(fetch.fetch),
   global: globalThis,
   navigator: { userAgent: "Onrush" },
   process,

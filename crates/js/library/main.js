@@ -2,8 +2,7 @@
 
 import "./globals.js";
 
-export { abandonCall, serve } from "./runtime/call.js";
-export { throwStateFailure } from "./runtime/env/small-request.js";
+export { abandonCall, serve, throwStateFailure } from "./runtime/call.js";
 export { loadProgram } from "./runtime/load.js";
 export { resolveImport, takeModuleSource } from "./runtime/modules.js";
 export { reportUncaught, trackRejection } from "./runtime/uncaught.js";

@@ -1,10 +1,10 @@
-//! The part of a function's settings that is in its snapshot. `library/runtime/settings.js` reads it.
+//! The part of a function's settings that its script sees. `library/runtime/settings.js` reads it.
 
 use onrush_types::{FunctionSpec, WarmUpRequest, secret_variable};
 use serde_json::json;
 
 /// One line of JSON. It has the names of secrets, never their values: a call reads those from the host.
-pub(crate) fn snapshot_settings(spec: &FunctionSpec) -> String {
+pub(crate) fn script_settings(spec: &FunctionSpec) -> String {
     let secrets: Vec<_> = spec.secrets.iter().map(|name| secret_variable(name)).collect();
     let mut settings = json!({
         "variables": spec.environment,
@@ -16,6 +16,9 @@ pub(crate) fn snapshot_settings(spec: &FunctionSpec) -> String {
     // Only if they are used, so that the settings of other functions stay the same.
     if spec.assets.is_some() {
         settings["hasAssets"] = json!(true);
+    }
+    if spec.pictures.is_some() {
+        settings["hasPictures"] = json!(true);
     }
     if !spec.channels.is_empty() {
         settings["channels"] = json!(spec.channels);

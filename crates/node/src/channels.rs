@@ -18,7 +18,9 @@ pub(crate) fn build_channels(base: &NodeBase, context: &NodeContext) -> Arc<Chan
     let cluster = context.cluster;
     let network = Arc::clone(&context.network);
     let address_book = Arc::clone(&context.address_book);
-    let peers = ChannelClient::new(move || PeerChannels::new(cluster, Arc::clone(&network), address_book.clone()));
+    let peers = ChannelClient::new(context.me, move || {
+        PeerChannels::for_prompt_readers(cluster, Arc::clone(&network), address_book.clone())
+    });
     let max_held = base.settings.tune.gateway.server.held_limit(onrush_system::open_file_limit());
     let channels = Channels::new(context.me, Arc::new(peers), max_held);
     // Until its task runs, the node must not take itself for the owner of all channels.

@@ -1,4 +1,5 @@
-//! Exchanges compiled code between nodes that share keys, so that a version is compiled on one node only.
+//! Exchanges compiled code between nodes that share keys, so that a version is compiled on one node only. The
+//! engine `v8` takes the same way, also without keys, because each node knows its hash.
 
 use std::{fs::File, io::Read as _, path::Path, sync::Arc};
 
@@ -8,7 +9,7 @@ use onrush_proto::compiled_code::{CompiledCode, CompiledCodePeers, ProvenCode};
 use onrush_runtime::{CodePeers, Runtime};
 use onrush_seams::{Entropy as _, OsEntropy};
 use onrush_trust::CodeSeal;
-use onrush_types::{ClusterView, Digest, NodeId};
+use onrush_types::{ClusterView, Digest, EncryptedValue, KeyId, NodeId};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
@@ -19,7 +20,7 @@ const MAX_ATTEMPTS: usize = 16;
 /// Provides the code that this node has compiled.
 pub(crate) struct LocalCode {
     pub(crate) runtimes: Vec<Arc<dyn Runtime>>,
-    pub(crate) seal: CodeSeal,
+    pub(crate) seal: Option<CodeSeal>,
 }
 
 #[async_trait]
@@ -27,7 +28,11 @@ impl CompiledCode for LocalCode {
     async fn open(&self, name: &str) -> Option<ProvenCode> {
         for runtime in &self.runtimes {
             if let Some(code) = runtime.compiled(name).await {
-                return Some(ProvenCode { file: code.file, proof: self.seal.seal(name, code.digest)? });
+                let proof = match &self.seal {
+                    Some(seal) => seal.seal(name, code.digest)?,
+                    None => EncryptedValue { key: KeyId(0), bytes: Arc::default() },
+                };
+                return Some(ProvenCode { file: code.file, proof });
             }
         }
         None
@@ -40,15 +45,17 @@ pub(crate) struct PeerCode {
     pub(crate) view: watch::Receiver<Arc<ClusterView>>,
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     pub(crate) peers: CompiledCodePeers,
-    pub(crate) seal: CodeSeal,
+    pub(crate) seal: Option<CodeSeal>,
 }
 
 impl PeerCode {
-    /// The workers to ask, the lasting ones first: in a burst, most others are as new as this one.
+    /// The nodes to ask, the lasting ones first: in a burst, most others are as new as this one.
     fn rank_sources(&self) -> Vec<NodeId> {
         let view = self.view.borrow().clone();
         let catalog = self.catalog.borrow().clone();
-        let workers = catalog.nodes.values().filter(|node| node.roles.worker && node.id != self.me);
+        // A node that checks a deploy has its code too.
+        let workers =
+            catalog.nodes.values().filter(|node| (node.roles.worker || node.roles.control) && node.id != self.me);
         // Right after a start, gossip reports no other node as alive.
         let mut others: Vec<_> = workers.filter(|node| node.roles.control || view.is_alive(node.id)).collect();
         // A random start spreads the load.
@@ -71,10 +78,11 @@ impl CodePeers for PeerCode {
                     continue;
                 }
             };
+            let Some(seal) = &self.seal else { return true };
             let file = target.to_owned();
             let digest = tokio::task::spawn_blocking(move || hash_file(&file)).await;
             if let Ok(Ok(digest)) = digest
-                && self.seal.verify(&proof, name, digest)
+                && seal.verify(&proof, name, digest)
             {
                 info!(%node, name, "compiled code taken from another node");
                 return true;

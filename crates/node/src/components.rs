@@ -1,5 +1,7 @@
 //! Builds the components of a node that belongs to a cluster. Read `build_components` from top to bottom.
 
+mod pictures; // their service, and the owner of their sources
+
 use std::sync::Arc;
 
 use onrush_api::{Api, ApiDependencies, AuditLog};
@@ -9,8 +11,11 @@ use onrush_blobs::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
 use onrush_catalog_raft::{Consensus, NodeIdentity};
 use onrush_gateway::{Gateway, GatewayDependencies};
+use onrush_gossip::GossipHandle;
 use onrush_invoke::{LoadSource, SharingScope};
-use onrush_process::confine::Isolation;
+use onrush_kv_raft::StoredGroups;
+use onrush_pictures::{PictureHost, PictureService};
+use onrush_process::confine::{Confinement, Isolation};
 use onrush_proto::{artifacts::ArtifactClient, worker::RemoteNode};
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
 use onrush_runtime::Runtime;
@@ -20,6 +25,7 @@ use onrush_system::DiskReserve;
 use onrush_trust::Authenticator;
 use onrush_worker::{LogDirectory, Worker, WorkerParts};
 
+use self::pictures::PictureParts;
 use crate::{
     Settings,
     acme::start_acme,
@@ -38,7 +44,8 @@ use crate::{
     monitoring::start_monitoring,
     node_base::NodeBase,
     peer_services::serve_peers,
-    running_node::RunningNode,
+    purges::{build_cache_parts, start_purges},
+    running_node::{RunningNode, succeed},
     runtimes::{probe_confinement, start_runtimes},
     state_backup::StateBackup,
     stores::build_store_context,
@@ -53,19 +60,13 @@ pub(crate) async fn build_components(
     identity: NodeIdentity,
     supervisor: &mut Supervisor,
 ) -> anyhow::Result<RunningNode> {
-    // Before gossip and Raft, so that a process with a copied data directory never replaces the original node there.
-    let mut proven = prove_node(&base, &identity, supervisor).await?;
-    let stored_groups = std::mem::take(&mut proven.stored_groups);
-    // Gossip announces which isolation layers this host lacks.
-    let confinement = probe_confinement(&base).await?;
-    let gossip = join_gossip(&base, &identity, confinement.refusal_reasons()).await?;
-    let (consensus, context) = join_raft(&base, identity, proven, &gossip).await?;
+    let Joined { stored_groups, confinement, gossip, consensus, context } = join(&base, identity, supervisor).await?;
     let artifacts = open_artifact_store(&base, &context, &consensus).await?;
     let data = FunctionData::open(&base, &context, &consensus, stored_groups).await?;
-    let runtimes = start_runtimes(&base, context.me, confinement, &data.state(&context))?;
-    let CallPath { worker, cached_worker, router, cached_router } =
-        build_call_path(&base, &context, &runtimes, &artifacts, &data);
+    let runtimes = start_runtimes(&base, context.me, confinement, &data.state(&context), &data.purges)?;
     let assets = build_assets(&context, artifacts.clone());
+    let path = build_call_path(&base, &context, &runtimes, &artifacts, &assets, &data)?;
+    let CallPath { worker, cached_worker, picture_host, router, cached_router, pictures } = path;
     let audit = open_audit_log(&base, &context);
     let local_control =
         context.build_local_control(&base, consensus.clone(), worker.clone(), gossip.clone(), audit.clone(), &data);
@@ -76,6 +77,7 @@ pub(crate) async fn build_components(
         store: consensus.clone(),
         artifacts: artifacts.clone(),
         assets: assets.clone(),
+        pictures: Some(pictures.clone()),
         state: data.state(&context),
         state_backup: StateBackup::new(&base, &context, consensus.clone(), artifacts.clone(), &data),
         control: control.clone(),
@@ -86,6 +88,7 @@ pub(crate) async fn build_components(
         workflows: data.workflows.clone(),
         channels: data.channels.clone(),
         databases: data.databases.clone(),
+        purges: data.purges.clone(),
         metrics: base.metrics.clone(),
         ready: readiness_check(&base.health),
         clock: Arc::clone(&context.clock),
@@ -96,9 +99,10 @@ pub(crate) async fn build_components(
         vault: base.vault(),
         authority: base.trust.as_ref().and_then(|trust| trust.fingerprint()),
     };
+    let gateway = build_gateway(&base, &context, &cached_router, authenticator, &data);
     let node = RunningNode {
         api: Api::new(api_config(&base.settings), api),
-        gateway: Some(build_gateway(&base, &context, &cached_router, authenticator, &data).with_assets(assets.clone())),
+        gateway: Some(gateway.with_assets(assets.clone()).with_pictures(pictures)),
         key_sync: local_control.key_sync.clone(),
         certificates: start_acme(&base, &control, supervisor),
         control,
@@ -111,17 +115,40 @@ pub(crate) async fn build_components(
         router,
         cached_router,
         cached_worker,
+        picture_host,
     };
     start_all_tasks(&node, &context, &local_control, artifacts, assets, supervisor);
     Ok(node)
+}
+
+/// What a node has once it has joined its cluster.
+struct Joined {
+    stored_groups: StoredGroups,
+    confinement: Confinement,
+    gossip: Arc<GossipHandle>,
+    consensus: Arc<Consensus>,
+    context: NodeContext,
+}
+
+async fn join(base: &NodeBase, identity: NodeIdentity, supervisor: &mut Supervisor) -> anyhow::Result<Joined> {
+    // Before gossip and Raft, so that a process with a copied data directory never replaces the original node there.
+    let mut proven = prove_node(base, &identity, supervisor).await?;
+    let stored_groups = std::mem::take(&mut proven.stored_groups);
+    // Gossip announces which isolation layers this host lacks.
+    let confinement = probe_confinement(base).await?;
+    let gossip = join_gossip(base, &identity, confinement.refusal_reasons()).await?;
+    let (consensus, context) = join_raft(base, identity, proven, &gossip).await?;
+    Ok(Joined { stored_groups, confinement, gossip, consensus, context })
 }
 
 /// What a call passes between the gateway and a runtime.
 struct CallPath {
     worker: Arc<Worker>,
     cached_worker: Arc<CachingInvoke>,
+    picture_host: Arc<PictureHost>,
     router: Arc<Router>,
     cached_router: Arc<CachingInvoke>,
+    pictures: Arc<PictureService>,
 }
 
 fn build_call_path(
@@ -129,14 +156,20 @@ fn build_call_path(
     context: &NodeContext,
     runtimes: &[Arc<dyn Runtime>],
     artifacts: &Arc<LocalArtifactStore>,
+    assets: &Arc<Assets>,
     data: &FunctionData,
-) -> CallPath {
+) -> anyhow::Result<CallPath> {
     let worker = build_worker(base, context, runtimes.to_vec(), artifacts.clone());
     // Replies that the whole cluster shares are cached in front of one worker, all others at each gateway.
     let cached_worker = build_worker_cache(base, context, &worker, data);
-    let router = build_router(base, context, &worker, &cached_worker);
-    let cached_router = CachingInvoke::new(base.settings.tune.cache.clone(), router.clone(), SharingScope::Gateway);
-    CallPath { worker, cached_worker, router, cached_router }
+    let picture_parts = PictureParts::new(assets, &data.purges);
+    let picture_host = picture_parts.build_host(base, context, &worker, cached_worker.clone())?;
+    let router = build_router(base, context, &worker, &picture_host);
+    let pictures = picture_parts.build_service(base, router.clone())?;
+    let parts = build_cache_parts(&data.purges, &worker);
+    let cached_router =
+        CachingInvoke::new(base.settings.tune.cache.clone(), parts, router.clone(), SharingScope::Gateway);
+    Ok(CallPath { worker, cached_worker, picture_host, router, cached_router, pictures })
 }
 
 /// The gateway counts its own calls and serves its own files; the API needs both done for it.
@@ -156,7 +189,10 @@ fn start_all_tasks(
     serve_peers(node, context, &artifacts, local_control);
     start_operator_tasks(node, context, supervisor);
     start_channels(&node.data.channels, context, supervisor);
+    start_purges(&node.base, &node.data.purges, supervisor);
     start_databases(node, context, supervisor);
+    let sweep = Arc::clone(&node.picture_host).run(context.catalog.clone(), supervisor.stop_of(Stage::Work));
+    supervisor.spawn(Stage::Work, "stored pictures", succeed(sweep));
     node.start_prefetch(assets, supervisor);
     node.start_tasks(artifacts, supervisor);
 }
@@ -253,17 +289,19 @@ fn build_worker_cache(
     let load = load_source(worker);
     let config = base.settings.tune.cache.clone();
     let host = AttemptHost::new(data.calls.clone(), worker.clone(), context.view.clone());
-    CachingInvoke::with_load(config, host, SharingScope::Cluster, move || load())
+    CachingInvoke::with_load(config, build_cache_parts(&data.purges, worker), host, SharingScope::Cluster, move || {
+        load()
+    })
 }
 
 fn build_router(
     base: &NodeBase,
     context: &NodeContext,
     worker: &Arc<Worker>,
-    cached_worker: &Arc<CachingInvoke>,
+    picture_host: &Arc<PictureHost>,
 ) -> Arc<Router> {
     let peers = context.connect_peers();
-    let local = || LocalWorker { invoke: cached_worker.clone(), load: load_source(worker) };
+    let local = || LocalWorker { invoke: picture_host.clone(), load: load_source(worker) };
     let remote = move |node| {
         let node = Arc::new(RemoteNode::new(node, peers.clone()));
         PeerClient { invoke: node.clone(), probe: node }
@@ -295,7 +333,8 @@ fn build_gateway(
         authenticator: base.trust.is_some().then_some(authenticator),
     };
     let gateway = Gateway::new(base.settings.tune.gateway.clone(), parts).with_clock(Arc::clone(&context.clock));
-    let objects = SignedObjects::new(data.observed_objects.clone(), Arc::clone(&context.clock));
+    let objects =
+        SignedObjects::new(data.observed_objects.clone(), data.state(context).keys, Arc::clone(&context.clock));
     let gateway = gateway.with_objects(objects).with_calls(data.calls.clone());
     let gateway = gateway.with_webhooks(build_webhooks(base, context, &data.calls));
     let counted = Arc::new(CountedInvoke { next: invoke.clone(), calls: base.calls.clone() });

@@ -1,9 +1,10 @@
-//! What functions keep in the cluster: this node's part of stores, objects, asynchronous calls, workflows, channels
-//! and databases.
+//! What functions keep in the cluster: this node's part of stores, objects, asynchronous calls, workflows, channels,
+//! databases and purges.
 
 use std::sync::Arc;
 
 use onrush_async_calls::CallQueue;
+use onrush_cache::Purges;
 use onrush_catalog_raft::Consensus;
 use onrush_channels::Channels;
 use onrush_kv_raft::{GroupHost, StoredGroups};
@@ -18,6 +19,7 @@ use crate::{
     context::NodeContext,
     databases::build_databases,
     node_base::NodeBase,
+    purges::open_purges,
     store_guard::VoterDisks,
     stores::{build_cluster_state, build_group_host, open_object_store},
     workflows::build_workflows,
@@ -34,6 +36,7 @@ pub(crate) struct FunctionData {
     pub(crate) workflows: Arc<Workflows>,
     pub(crate) channels: Arc<Channels>,
     pub(crate) databases: Arc<Databases>,
+    pub(crate) purges: Arc<Purges>,
     /// The API connects to it, and then serves the requests of functions.
     platform: PlatformHandle,
 }
@@ -62,6 +65,7 @@ impl FunctionData {
             workflows,
             channels,
             databases: build_databases(base, context)?,
+            purges: open_purges(base, context).await,
             platform: PlatformHandle::default(),
         })
     }

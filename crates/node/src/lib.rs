@@ -51,6 +51,7 @@ mod peer_server; // authentication and routes of the peer listener
 mod peer_services; // what a member offers to the others
 mod private_network; // TLS and tokens, or --insecure
 mod process_metrics; // processor, memory and open files
+mod purges; // of caches, between nodes
 mod quota_metrics; // quotas and tokens that run out
 pub mod recovery;
 mod running_node; // serves, and stops in order

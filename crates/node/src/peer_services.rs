@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use onrush_blobs::LocalArtifactStore;
 use onrush_catalog_raft::{join_service, member_service};
 use onrush_proto::{
@@ -10,6 +11,7 @@ use onrush_proto::{
     compiled_code::{CompiledCodePeers, CompiledCodeService},
     control::ControlService,
     group_snapshots::GroupSnapshotsService,
+    purges::PurgesService,
     stores::StoresService,
     waiting_rooms::WaitingRoomsService,
     worker::WorkerService,
@@ -35,7 +37,7 @@ pub(crate) fn serve_peers(
     artifacts: &Arc<LocalArtifactStore>,
     local_control: &Arc<LocalControl>,
 ) {
-    let RunningNode { base, consensus, worker, cached_worker, .. } = node;
+    let RunningNode { base, consensus, worker, picture_host, .. } = node;
     let NodeContext { me, cluster, .. } = *context;
     base.introduction.enable_admission(
         consensus.clone(),
@@ -45,33 +47,37 @@ pub(crate) fn serve_peers(
     );
     let artifacts = ArtifactsService::new(artifacts.clone(), cluster, me).with_objects(node.data.objects.content());
     let artifacts = if base.settings.roles.ephemeral { artifacts.only_as_cache() } else { artifacts };
+    let purges = Arc::clone(&node.data.purges);
+    let answer_purges = move |message: Bytes| {
+        let purges = Arc::clone(&purges);
+        async move { purges.answer_peer(&message).await }
+    };
     let mut routes = consensus
         .add_services(Routes::new(join_service(base.introduction.clone())))
         .add_service(member_service(base.introduction.clone()))
         .add_service(GroupSnapshotsService::server(node.data.group_host.clone(), cluster, me))
         .add_service(artifacts.into_server())
-        .add_service(WorkerService::new(cached_worker.clone(), load_source(worker), cluster, me).into_server())
+        .add_service(WorkerService::new(picture_host.clone(), load_source(worker), cluster, me).into_server())
         .add_service(ChannelOwnerService::server(node.data.channels.owner().clone(), cluster, me))
         .add_service(pools_service(node.data.databases.clone(), cluster, me))
+        .add_service(PurgesService::server(answer_purges, cluster, me))
         .add_service(ControlService::server(local_control.clone(), cluster, me))
         .add_service(StoresService::server(node.data.group_host.clone(), cluster, me));
     if let Some(gateway) = &node.gateway {
         routes = routes.add_service(WaitingRoomsService::server(gateway.room_report_sink(), cluster, me));
     }
-    if let Some(code) = share_compiled_code(base, context, &node.runtimes) {
-        routes = routes.add_service(CompiledCodeService::server(code, cluster, me));
-    }
+    let code = share_compiled_code(base, context, &node.runtimes);
+    routes = routes.add_service(CompiledCodeService::server(code, cluster, me));
     let consensus = Arc::clone(consensus);
     base.peer_routes.replace(routes, context.catalog.clone(), move |node| consensus.is_voter(node));
 }
 
-/// Exchanges compiled code with other nodes. None with `--insecure`: only shared keys can prove where code is from.
-fn share_compiled_code(
-    base: &NodeBase,
-    context: &NodeContext,
-    runtimes: &[Arc<dyn Runtime>],
-) -> Option<Arc<LocalCode>> {
-    let seal = CodeSeal::new(base.trust.as_ref()?.vault());
+/// Exchanges compiled code with other nodes. With `--insecure`, only the engine of scripts, whose hash is pinned: only
+/// shared keys can prove where other code is from.
+fn share_compiled_code(base: &NodeBase, context: &NodeContext, runtimes: &[Arc<dyn Runtime>]) -> Arc<LocalCode> {
+    let seal = base.trust.as_ref().map(|trust| CodeSeal::new(trust.vault()));
+    let mut runtimes = runtimes.to_vec();
+    runtimes.retain(|runtime| seal.is_some() || runtime.kind() == onrush_types::RuntimeKind::Js);
     let peers: Arc<dyn CodePeers> = Arc::new(PeerCode {
         me: context.me,
         view: context.view.clone(),
@@ -80,5 +86,5 @@ fn share_compiled_code(
         seal: seal.clone(),
     });
     runtimes.iter().for_each(|runtime| runtime.use_peers(Arc::clone(&peers)));
-    Some(Arc::new(LocalCode { runtimes: runtimes.to_vec(), seal }))
+    Arc::new(LocalCode { runtimes, seal })
 }

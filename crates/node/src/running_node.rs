@@ -15,6 +15,7 @@ use onrush_gateway::Gateway;
 use onrush_gossip::GossipHandle;
 use onrush_kv_raft::{LocalReplica, StoreGroup};
 use onrush_nats::NatsSource;
+use onrush_pictures::PictureHost;
 use onrush_router::Router;
 use onrush_runtime::Runtime;
 use onrush_system::DiskLevel;
@@ -68,6 +69,8 @@ pub(crate) struct RunningNode {
     pub(crate) cached_router: Arc<CachingInvoke>,
     /// Caches the replies of this node's worker, for all gateways.
     pub(crate) cached_worker: Arc<CachingInvoke>,
+    /// Gets the calls for this node, and passes those that are not for pictures to `cached_worker`.
+    pub(crate) picture_host: Arc<PictureHost>,
     /// None once it is served.
     pub(crate) gateway: Option<Gateway>,
     pub(crate) api: Arc<Api>,
@@ -377,7 +380,7 @@ impl RunningNode {
 }
 
 /// Runs a task that cannot fail.
-async fn succeed(task: impl Future<Output = ()>) -> anyhow::Result<()> {
+pub(crate) async fn succeed(task: impl Future<Output = ()>) -> anyhow::Result<()> {
     task.await;
     Ok(())
 }

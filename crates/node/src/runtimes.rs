@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use onrush_assets::StaticRuntime;
-use onrush_js::JsRuntime;
+use onrush_cache::Purges;
+use onrush_js::{DenoRelease, DenoSource, JsRuntime};
 use onrush_process::{
     ProcessRuntime,
     confine::{self, Confinement, Isolation},
@@ -48,6 +49,7 @@ pub(crate) fn start_runtimes(
     node: NodeId,
     confinement: Confinement,
     state: &ClusterState,
+    purges: &Arc<Purges>,
 ) -> anyhow::Result<Vec<Arc<dyn Runtime>>> {
     let tune = &base.settings.tune;
     let paths = data_paths(&base.dir);
@@ -57,6 +59,7 @@ pub(crate) fn start_runtimes(
         wasm.compiler = CompilerProcess::Child(std::env::current_exe()?);
     }
     let wasm = WasmRuntime::new(wasm, base.guest_threads.handles(), paths.compiled_code)?;
+    wasm.use_purges(Arc::clone(purges));
     wasm.use_state(state.clone());
     let egress_addresses = tune.wasm.egress.address_rules();
     let process = onrush_process::Config {
@@ -69,6 +72,10 @@ pub(crate) fn start_runtimes(
     let process = ProcessRuntime::with_confinement(process, paths.programs, Arc::clone(&base.clock), confinement)?;
     process.use_state(state.clone());
     let js = JsRuntime::new(Arc::clone(&wasm), onrush_js::engine_source());
+    // Each `onrush dev` may have another data directory.
+    let engines = tune.wasm.user_cache.as_ref().map_or(paths.engines, |shared| shared.join("engines"));
+    let pinned = DenoSource::Release(DenoRelease::pinned(), engines);
+    js.use_v8(Arc::clone(&process), base.settings.deno.clone().map_or(pinned, DenoSource::File));
     if tune.node.warms_up_engine {
         let js = Arc::clone(&js);
         // After a failure, the first script tries again and gets the error.

@@ -62,6 +62,8 @@ pub struct RawSettings {
     /// The isolation of functions that are programs. `full`, the default, refuses them if the host lacks a layer;
     /// `available` runs them without that layer; with `none` they have all permissions of the node.
     pub process_isolation: Option<String>,
+    /// An executable of Deno for the engine `v8`. Default: the node downloads the one that its release pins.
+    pub deno: Option<PathBuf>,
     /// A file with the key from which access keys of the Lambda API are derived, the same on every node. With it that
     /// API requires signatures; without it, none. `onrush token create --aws` creates access keys from it.
     pub aws_keys: Option<PathBuf>,
@@ -241,6 +243,8 @@ pub struct Settings {
     pub zone: Option<String>,
     /// The isolation of functions that are programs.
     pub process_isolation: Isolation,
+    /// The operator's own Deno, as an absolute path.
+    pub deno: Option<PathBuf>,
     /// The key from which access keys of the Lambda API are derived.
     pub aws_keys: Option<Arc<KeyRing>>,
     /// Whether the cluster uses no encryption and no authentication.

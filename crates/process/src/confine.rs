@@ -46,10 +46,15 @@ pub use self::{
     egress_addresses::EgressDestination,
     init::run_init,
     launch::{EgressListener, Launch, ProgramHandle, RunningProgram},
-    sandbox::{DEPENDENCIES_ROOT, Sandbox, SandboxFiles, SandboxImage, TASK_ROOT},
+    sandbox::{DEPENDENCIES_ROOT, Sandbox, SandboxEngine, SandboxFiles, SandboxImage, TASK_ROOT},
     writable_layer::{WritablePath, WritablePaths},
 };
-pub(crate) use self::{egress_addresses::PATTERN_ADDRESS, etc_files::network_files, init::TEMPORARY_FOLDERS};
+pub(crate) use self::{
+    egress_addresses::PATTERN_ADDRESS,
+    etc_files::network_files,
+    init::TEMPORARY_FOLDERS,
+    sandbox::{ENGINE_CACHE, ENGINE_PATH},
+};
 
 /// The argument that makes the node's executable call [`run_init`] and nothing else.
 pub const INIT_ARGUMENT: &str = "confine";

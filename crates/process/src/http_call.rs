@@ -27,6 +27,7 @@ use crate::{
     instance::{Liveness, ProcessTemplate},
     pool::{ProcessLease, ProcessPool},
     prepared_program::{CallPermits, late_after_start},
+    script,
 };
 
 mod upgrade; // connections that change their protocol
@@ -36,7 +37,7 @@ mod upgrade; // connections that change their protocol
 const EXIT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The deadline of a call from another node passes there first, by as much as the nodes' timers differ.
-const DEADLINE_TOLERANCE: Duration = Duration::from_millis(50);
+pub(crate) const DEADLINE_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// Sends a request to a server and returns its response. If the client disconnects, or the deadline passes, the
 /// connection to the server is closed. The server itself goes on, because it may have other calls, unless its
@@ -63,6 +64,9 @@ pub(crate) async fn send(
     if let Ok(id) = HeaderValue::try_from(id.to_string()) {
         request.headers_mut().insert(INVOCATION_ID, id);
     }
+    if let Some(script) = &pool.template.files.script {
+        script.tokens.issue(id, deadline, request.headers_mut());
+    }
     let Some(port) = lease.instance().http_port.as_ref() else {
         return Err(InvokeError::refused(Code::Internal, "the program has no port"));
     };
@@ -87,14 +91,8 @@ pub(crate) async fn send(
     permits.set_needs_core(false);
     match sent {
         Ok(mut response) => {
-            remove_ignored_length(response.headers_mut());
             tag_response(response.headers_mut());
-            if let Some(bytes) = response.body().as_whole() {
-                return Ok(response.map(|_| Body::whole(bytes)));
-            }
-            let liveness = Arc::clone(&lease.instance().liveness);
-            let response = response.map(|body| Body::stream(ServerBody { body, liveness }));
-            Ok(response.map(|body| Body::stream(GuardedBody::new(body, (lease, permits)))))
+            pass_on(&pool.template, response, lease, permits)
         }
         Err(error) => {
             let failure = Box::pin(explain_failure(&lease, port.number(), &error)).await;
@@ -105,6 +103,26 @@ pub(crate) async fn send(
             Err(failure)
         }
     }
+}
+
+/// The call keeps its process until the body has ended.
+fn pass_on(
+    template: &ProcessTemplate,
+    mut response: http::Response<ResponseBody>,
+    lease: ProcessLease,
+    permits: CallPermits,
+) -> Result<http::Response<Body>, InvokeError> {
+    if let Some(failure) = template.files.script.as_ref().and_then(|_| script::find_failure(response.headers())) {
+        lease.instance().log_waiting_output();
+        return Err(failure);
+    }
+    remove_ignored_length(response.headers_mut());
+    if let Some(bytes) = response.body().as_whole() {
+        return Ok(response.map(|_| Body::whole(bytes)));
+    }
+    let liveness = Arc::clone(&lease.instance().liveness);
+    let response = response.map(|body| Body::stream(ServerBody { body, liveness }));
+    Ok(response.map(|body| Body::stream(GuardedBody::new(body, (lease, permits)))))
 }
 
 /// The process of the call's session, or else any process.

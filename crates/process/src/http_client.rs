@@ -34,11 +34,22 @@ use crate::{confine::ProgramHandle, server_connection::ServerConnection};
 /// is sent at that moment fails.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A body that fits into the buffers of a connection, so that it is written at once.
+const SMALL_BODY_BYTES: usize = 64 << 10;
+
 /// Why a request got no response.
 pub(crate) enum SendError {
     /// The server has not seen it.
     Connect(io::Error),
     Exchange(hyper::Error),
+}
+
+/// What is known about a server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServerKind {
+    Unknown,
+    /// It takes absolute URLs, and says so if it closes a connection because of an unread body.
+    Engine,
 }
 
 struct ClientConnection {
@@ -57,12 +68,13 @@ struct IdleConnections {
 /// The connections to one server.
 pub(crate) struct HttpClient {
     program: Arc<ProgramHandle>,
+    pub(crate) kind: ServerKind,
     idle: Arc<Mutex<IdleConnections>>,
 }
 
 impl HttpClient {
-    pub(crate) fn new(program: Arc<ProgramHandle>) -> Self {
-        Self { program, idle: Arc::default() }
+    pub(crate) fn new(program: Arc<ProgramHandle>, kind: ServerKind) -> Self {
+        Self { program, kind, idle: Arc::default() }
     }
 
     /// Sends a request at most once.
@@ -73,7 +85,9 @@ impl HttpClient {
         };
         // A server may respond without reading a body, and nothing tells whether it has. The next request on that
         // connection would then wait behind the body, or be taken for its continuation.
-        let is_last = request.body().whole_len() != Some(0) || request.headers().contains_key(UPGRADE);
+        let max_bytes = if self.kind == ServerKind::Engine { SMALL_BODY_BYTES } else { 0 };
+        let is_last =
+            request.body().whole_len().is_none_or(|bytes| bytes > max_bytes) || request.headers().contains_key(UPGRADE);
         let mut response = pin!(connection.sender.send_request(request));
         let mut connection = if is_last {
             // In a task, because the body must go on while the response is not being read.

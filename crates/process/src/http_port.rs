@@ -10,14 +10,18 @@ use std::{
     },
 };
 
-use http::{HeaderName, HeaderValue, Request, Response, Uri, header::HOST};
+use http::{
+    HeaderName, HeaderValue, Request, Response, Uri,
+    header::{CONTENT_LENGTH, HOST},
+    uri::Scheme,
+};
 use onrush_invoke::Body;
 use onrush_seams::{Entropy as _, OsEntropy};
 use tokio::net::TcpSocket;
 
 use crate::{
     confine::ProgramHandle,
-    http_client::{HttpClient, ResponseBody, SendError},
+    http_client::{HttpClient, ResponseBody, SendError, ServerKind},
 };
 
 /// The header with the call's id, for the server's own logs.
@@ -87,8 +91,13 @@ pub(crate) struct HttpPort {
 
 impl HttpPort {
     /// The client for a program that was told to listen on `port`. A sandbox has its own network, and reserves none.
-    pub(crate) fn new(port: u16, reserved: Option<ReservedPort>, program: Arc<ProgramHandle>) -> Self {
-        Self { number: AtomicU16::new(port), client: HttpClient::new(program), _reserved: reserved }
+    pub(crate) fn new(
+        port: u16,
+        reserved: Option<ReservedPort>,
+        program: Arc<ProgramHandle>,
+        kind: ServerKind,
+    ) -> Self {
+        Self { number: AtomicU16::new(port), client: HttpClient::new(program, kind), _reserved: reserved }
     }
 
     pub(crate) fn number(&self) -> u16 {
@@ -105,12 +114,25 @@ impl HttpPort {
         &self,
         mut request: Request<Body>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, SendError>> {
-        let uri = std::mem::take(request.uri_mut()).into_parts();
+        let uri = std::mem::take(request.uri_mut());
         request.headers_mut().entry(HOST).or_insert_with(|| {
-            let host = uri.authority.and_then(|host| HeaderValue::from_str(host.as_str()).ok());
+            let host = uri.authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok());
             host.unwrap_or(HeaderValue::from_static("localhost"))
         });
-        *request.uri_mut() = uri.path_and_query.map(Uri::from).unwrap_or_default();
+        // Otherwise the engine would pass the missing body on in chunks.
+        if self.client.kind == ServerKind::Engine
+            && request.body().whole_len() == Some(0)
+            && !request.method().is_safe()
+        {
+            request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+        }
+        *request.uri_mut() = match self.client.kind {
+            // For the scheme.
+            ServerKind::Engine if uri.scheme() == Some(&Scheme::HTTPS) => uri,
+            ServerKind::Engine | ServerKind::Unknown => {
+                uri.into_parts().path_and_query.map(Uri::from).unwrap_or_default()
+            }
+        };
         self.client.send(self.number(), request)
     }
 }

@@ -24,6 +24,7 @@ use crate::{
     confine::{ProgramHandle, RunningProgram, Sandbox},
     egress::{ProgramEgress, ServedEgress},
     entry_point::EntryPoint,
+    http_client::ServerKind,
     http_port::{HttpPort, ReservedPort},
     http_probe::OptionsTolerance,
     local_api::LocalApi,
@@ -34,6 +35,7 @@ use crate::{
     process_tree::{ProcessTree, is_alive},
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
     scratch::{READ_ONLY_HINT, ReadOnlyWatch},
+    script::{ScriptPorts, is_out_of_heap},
     server_ports::ServerPorts,
     start_clock::{StartClock, StartCost},
     usage_meter::{SampledUsage, UsageMeter},
@@ -86,6 +88,10 @@ impl ProcessTemplate {
     pub(crate) fn max_calls(&self) -> usize {
         let default = if self.spec.process.http { self.config.server_calls } else { 1 };
         self.spec.process.calls.map_or(default, |calls| usize::try_from(calls).unwrap_or(usize::MAX)).max(1)
+    }
+
+    const fn server_kind(&self) -> ServerKind {
+        if self.files.script.is_some() { ServerKind::Engine } else { ServerKind::Unknown }
     }
 
     /// The region whose services the function calls, as far as it says so.
@@ -214,10 +220,14 @@ impl ProcessInstance {
         let (port, reserved) = template.choose_port()?;
         variables.extend(port.into_iter().flat_map(|port| port_variables(template, port)));
 
-        let started = launch.start(build_command(template, &variables), port.is_some()).await;
+        let mut command = build_command(template, &variables);
+        if let (Some(script), Some(calls), Some(node)) = (&template.files.script, port, api_port) {
+            command.args((script.program.arguments)(ScriptPorts { calls, node }));
+        }
+        let started = launch.start(command, port.is_some()).await;
         let RunningProgram { mut child, handle: program } =
             started.map_err(|why| format!("{} cannot be started: {why}", template.entry.name))?;
-        let http_port = port.map(|port| HttpPort::new(port, reserved, Arc::clone(&program)));
+        let http_port = port.map(|port| HttpPort::new(port, reserved, Arc::clone(&program), template.server_kind()));
         let group = ProcessGroup::of(&child);
         let output = template.take_output(&mut child).map_err(|error| format!("its output cannot be read: {error}"))?;
         let copies = output.clone().map(|pipe| tokio::spawn(pipe.copy_all()));
@@ -391,17 +401,27 @@ struct ExitWatcher {
 impl ExitWatcher {
     /// Waits until the process has ended or must be killed, and returns the reason.
     async fn wait_for_end(&self, child: &mut Child) -> String {
+        let script = self.template.files.script.as_ref();
         let exceeded_limit = async {
-            let (root, limit) = self.group.zip(self.template.sandbox.watched_memory())?;
+            // A script has its limit without isolation too, as on the other engine.
+            let is_unconfined = script.is_some() && matches!(self.template.sandbox, Sandbox::Unconfined);
+            let limit = self.template.sandbox.watched_memory();
+            let (root, limit) = self.group.zip(limit.or(is_unconfined.then_some(self.template.spec.limits.memory)))?;
             memory_watch::wait_until_above(root, limit, &self.session.running).await;
             Some(limit)
         };
         tokio::select! {
             status = child.wait() => match status {
-                Ok(status) => self.program.kill_reason().unwrap_or_else(|| format!("{PROCESS_ENDED}{status}")),
+                Ok(status) => match (script, self.program.kill_reason()) {
+                    (Some(script), reason) if reason.is_some() || is_out_of_heap(status) => script.describe_memory_limit(),
+                    (_, reason) => reason.unwrap_or_else(|| format!("{PROCESS_ENDED}{status}")),
+                },
                 Err(error) => format!("lost contact with the process: {error}"),
             },
-            Some(limit) = exceeded_limit => format!("it exceeded its memory limit of {} MiB", limit >> 20),
+            Some(limit) = exceeded_limit => match script {
+                Some(script) => script.describe_memory_limit(),
+                None => format!("it exceeded its memory limit of {} MiB", limit >> 20),
+            },
         }
     }
 

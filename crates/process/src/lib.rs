@@ -38,6 +38,7 @@ mod runtime; // the implementation of `Runtime`
 mod runtime_api; // the HTTP API that a process calls
 mod runtime_api_session; // the state behind that API: calls, their results, readiness
 mod scratch; // which files of a version may be written, and may vanish
+mod script; // scripts whose engine is a program
 mod server_connection; // one connection to an HTTP server
 mod server_ports; // finds the port of a server in a sandbox
 mod stale_packages; // packages that an earlier run of the node has unpacked
@@ -50,4 +51,8 @@ mod unpack_cache; // one unpacked copy per digest
 mod usage_meter; // the processor time and memory of a running program
 mod version_files; // the package, dependencies and image of a version
 
-pub use self::{config::Config, runtime::ProcessRuntime};
+pub use self::{
+    config::Config,
+    runtime::ProcessRuntime,
+    script::{ScriptPorts, ScriptProgram},
+};

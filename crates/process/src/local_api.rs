@@ -50,7 +50,8 @@ impl LocalApi {
         launch: &mut Launch,
     ) -> Result<Self, String> {
         let fetches_calls = !template.spec.process.http;
-        let uses_state = template.spec.has_state_url();
+        // Each program may use its cache.
+        let uses_state = template.state.is_some() || template.spec.has_state_url();
         if !fetches_calls && !uses_state {
             return Ok(Self::default());
         }
@@ -68,7 +69,11 @@ impl LocalApi {
         }
         if uses_state {
             let access = template.state.clone().ok_or("it has `stores`, but this node has no access to them")?;
-            handlers.state = Some(StateApi { access, session: Arc::clone(session) });
+            handlers.state = Some(StateApi {
+                access,
+                session: Arc::clone(session),
+                tokens: template.files.script.as_ref().map(|script| script.tokens),
+            });
             variables.push(EndpointVariable { name: "ONRUSH_STATE_URL", value: format!("http://{address}/v1") });
         }
         // For each concurrent call one connection that asks and one that replies, and some for extensions.
@@ -83,7 +88,7 @@ impl Handlers {
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response, Infallible> {
         let request = IncomingBody::wrap(request);
         match &self.state {
-            Some(state) if StateApi::owns_path(request.uri().path()) => {
+            Some(state) if state.owns_path(request.uri().path()) => {
                 Ok(state.answer(request).await.map(axum::body::Body::new))
             }
             _ => self.runtime_api.clone().oneshot(request).await,

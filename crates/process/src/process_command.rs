@@ -28,12 +28,13 @@ pub(crate) fn port_variables(template: &ProcessTemplate, port: u16) -> impl Iter
     ["PORT"].into_iter().chain(for_watchdog).map(move |name| EndpointVariable { name, value: port.to_string() })
 }
 
-/// The command, without the node's environment. It has Lambda's, unless it is the web server of an image or has
-/// `container`, because libraries behave differently then:
+/// The command, without the node's environment. It has Lambda's, unless it is the web server of an image, has
+/// `container` or is an engine, because libraries behave differently then:
 /// <https://docs.aws.amazon.com/lambda/latest/dg/runtimes-custom.html>.
 pub(crate) fn build_command(template: &ProcessTemplate, endpoints: &[EndpointVariable]) -> Command {
     let ProcessTemplate { entry, spec, .. } = template;
-    let has_lambda_variables = !(spec.process.http && (spec.is_image() || spec.process.container));
+    let is_plain_server = spec.is_image() || spec.process.container || template.files.script.is_some();
+    let has_lambda_variables = !(spec.process.http && is_plain_server);
     let mut command = Command::new(&entry.words[0]);
     command.args(&entry.words[1..]).env_clear();
     if has_lambda_variables {

@@ -15,12 +15,13 @@ use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;
 use onrush_types::{FunctionSpec, ManagedRuntime, RuntimeKind};
 use parking_lot::Mutex;
+use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tracing::warn;
 
 use crate::{
     Config,
-    confine::{Confinement, Sandbox},
+    confine::{Confinement, Sandbox, SandboxFiles},
     egress::ProgramEgress,
     entry_point::EntryPoint,
     frozen_eviction::evict_frozen,
@@ -32,9 +33,10 @@ use crate::{
     pool::ProcessPool,
     prepared_program::PreparedProgram,
     scratch::ReadOnlyWatch,
+    script::{self, PreparedScript, ScriptProgram, TaggedLog},
     server_ports::ServerPorts,
     stale_packages, state_api,
-    version_files::UnpackFolder,
+    version_files::{UnpackFolder, VersionFiles},
 };
 
 /// How long unpacked files outlast their last version. A deploy unpacks them for its trial start, and the worker of the
@@ -106,6 +108,86 @@ impl ProcessRuntime {
     /// programs of functions with `stores` do not start. Only the first call has an effect.
     pub fn use_state(&self, state: ClusterState) {
         self.state.set(state).ok();
+    }
+
+    /// A folder for the files of a script. Blocks.
+    ///
+    /// # Errors
+    /// It cannot be created.
+    pub fn create_folder(&self) -> std::io::Result<TempDir> {
+        tempfile::Builder::new().prefix("script-").tempdir_in(std::path::absolute(&self.folder.path)?)
+    }
+
+    /// Prepares a script, whose engine then runs as the server of a program does.
+    ///
+    /// # Errors
+    /// This node cannot isolate programs, or write their files.
+    pub async fn prepare_script(
+        self: Arc<Self>,
+        mut artifact: Artifact,
+        program: ScriptProgram,
+    ) -> Result<Arc<dyn Prepared>, PrepareError> {
+        let prepare = move || {
+            let script = self.create_folder().and_then(|cache| PreparedScript::new(program, cache, &artifact.spec));
+            let script = script.map_err(|error| PrepareError::Failed(format!("cannot create its cache: {error}")))?;
+            let spec = Arc::new(script::server_spec(&artifact.spec));
+            let folder = Some(script.program.folder.path());
+            let files = SandboxFiles { package: folder, engine: Some(script.for_sandbox()), ..SandboxFiles::default() };
+            let sandbox = self.confinement.create_sandbox(&spec, files, &self.folder.path)?;
+            let entry = script.entry_point(&sandbox);
+
+            // The program's variables have them.
+            artifact.secrets.clear();
+            artifact.log = Arc::new(TaggedLog(artifact.log));
+            self.create_pool(
+                artifact,
+                spec,
+                VersionFiles { script: Some(script), ..VersionFiles::default() },
+                sandbox,
+                entry,
+            )
+        };
+        tokio::task::spawn_blocking(prepare).await.map_err(|error| PrepareError::Failed(error.to_string()))?
+    }
+
+    /// `spec` describes the processes. What the function may use is in that of `artifact`.
+    fn create_pool(
+        &self,
+        artifact: Artifact,
+        spec: Arc<FunctionSpec>,
+        files: VersionFiles,
+        sandbox: Sandbox,
+        entry: EntryPoint,
+    ) -> Result<Arc<dyn Prepared>, PrepareError> {
+        let state = self.state.get();
+        let egress_log = Arc::clone(&artifact.log);
+        let is_read_only = matches!(sandbox, Sandbox::Confined(_)) && files.has_read_only_package();
+        let has_scratch = artifact.spec.process.scratch.is_some();
+        let read_only_watch = (is_read_only && has_scratch).then(|| ReadOnlyWatch::new(Arc::clone(&artifact.log)));
+        let template = ProcessTemplate {
+            package_ports: find_package_ports(&spec, &sandbox)?,
+            is_trial: AtomicBool::new(false),
+            // Without a sandbox, the package also has the files that calls have written.
+            needs_file_check: AtomicBool::new(has_scratch && matches!(sandbox, Sandbox::Confined(_))),
+            options_tolerance: Arc::default(),
+            config: Arc::clone(&self.config),
+            files,
+            entry,
+            sandbox,
+            function: artifact.function.name.to_string(),
+            version: artifact.version.to_string(),
+            state: state.map(|state| state_api::function_access(state, &artifact.function, &artifact.spec)),
+            egress: ProgramEgress::new(&artifact.spec, self.connector.clone(), Arc::clone(&self.config), egress_log),
+            spec,
+            secrets: artifact.secrets,
+            log: read_only_watch.clone().map_or(artifact.log, |watch| watch as Arc<dyn GuestLog>),
+            read_only_watch,
+            clock: Arc::clone(&self.clock),
+            reaper: self.reaper.get_or_init(|| OrphanReaper::start(&self.folder.path)).clone(),
+        };
+        let pool = ProcessPool::new(template, artifact.function, artifact.version);
+        self.pools.lock().push(Arc::downgrade(&pool));
+        Ok(Arc::new(PreparedProgram::new(pool)))
     }
 }
 
@@ -186,35 +268,8 @@ impl Runtime for ProcessRuntime {
         let unpacked = unpacked.await.map_err(|error| PrepareError::Failed(error.to_string()))?;
         let (files, sandbox, entry) = unpacked.inspect_err(|_| self.folder.delete_unused(Duration::ZERO))?;
 
-        let state = self.state.get();
-        let egress_log = Arc::clone(&artifact.log);
-        let is_read_only = matches!(sandbox, Sandbox::Confined(_)) && files.has_read_only_package();
-        let has_scratch = artifact.spec.process.scratch.is_some();
-        let read_only_watch = (is_read_only && has_scratch).then(|| ReadOnlyWatch::new(Arc::clone(&artifact.log)));
-        let template = ProcessTemplate {
-            package_ports: find_package_ports(&artifact.spec, &sandbox)?,
-            is_trial: AtomicBool::new(false),
-            // Without a sandbox, the package also has the files that calls have written.
-            needs_file_check: AtomicBool::new(has_scratch && matches!(sandbox, Sandbox::Confined(_))),
-            options_tolerance: Arc::default(),
-            config: Arc::clone(&self.config),
-            files,
-            entry,
-            sandbox,
-            function: artifact.function.name.to_string(),
-            version: artifact.version.to_string(),
-            state: state.map(|state| state_api::function_access(state, &artifact.function, &artifact.spec)),
-            egress: ProgramEgress::new(&artifact.spec, self.connector.clone(), Arc::clone(&self.config), egress_log),
-            spec: artifact.spec,
-            secrets: artifact.secrets,
-            log: read_only_watch.clone().map_or(artifact.log, |watch| watch as Arc<dyn GuestLog>),
-            read_only_watch,
-            clock: Arc::clone(&self.clock),
-            reaper: self.reaper.get_or_init(|| OrphanReaper::start(&self.folder.path)).clone(),
-        };
-        let pool = ProcessPool::new(template, artifact.function, artifact.version);
-        self.pools.lock().push(Arc::downgrade(&pool));
-        Ok(Arc::new(PreparedProgram::new(pool)))
+        let spec = Arc::clone(&artifact.spec);
+        self.create_pool(artifact, spec, files, sandbox, entry)
     }
 
     async fn find_interpreter(&self, wanted: ManagedRuntime) -> Option<ManagedRuntime> {

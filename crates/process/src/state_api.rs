@@ -9,7 +9,10 @@ use onrush_server::IncomingBody;
 use onrush_store_api::{ClusterState, PlatformAccess, StateAccess, StoreScope};
 use onrush_types::{Code, FunctionName, FunctionSpec};
 
-use crate::runtime_api_session::RuntimeApiSession;
+use crate::{
+    runtime_api_session::RuntimeApiSession,
+    script::{self, CallTokens},
+};
 
 /// What the programs of a function may use: the stores, functions and workflows that it lists, in its own namespace.
 #[derive(Clone)]
@@ -22,6 +25,8 @@ pub(crate) struct ProgramAccess {
 pub(crate) struct StateApi {
     pub(crate) access: ProgramAccess,
     pub(crate) session: Arc<RuntimeApiSession>,
+    /// Only for the engine of a script, which sends all its requests here.
+    pub(crate) tokens: Option<CallTokens>,
 }
 
 pub(crate) fn function_access(
@@ -37,15 +42,35 @@ pub(crate) fn function_access(
     }
 }
 
+impl ProgramAccess {
+    async fn answer_script(&self, tokens: CallTokens, mut request: Request<Body>) -> Response<Body> {
+        let parent = tokens.redeem(request.headers_mut());
+        let is_outgoing = script::restore_request(&mut request);
+        if !is_outgoing {
+            raise_depth(request.headers_mut(), parent.depth);
+        }
+        let mut response = if PlatformAccess::owns_path(request.uri().path()) {
+            self.platform.answer(parent, request).await
+        } else {
+            Box::pin(onrush_store_api::answer(&self.stores, request)).await
+        };
+        script::hide_coding(response.headers_mut());
+        response
+    }
+}
+
 impl StateApi {
-    pub(crate) fn owns_path(path: &str) -> bool {
-        path.starts_with("/v1/")
+    pub(crate) fn owns_path(&self, path: &str) -> bool {
+        self.tokens.is_some() || path.starts_with("/v1/")
     }
 
     pub(crate) async fn answer(&self, request: Request<IncomingBody>) -> Response<Body> {
-        let Self { access, session } = self;
+        let Self { access, session, tokens } = self;
         let broken = |error| BodyError::new(Code::BadRequest, format!("the request's body broke off: {error}"));
         let mut request = request.map(|body| Body::stream(body.map_err(broken)));
+        if let Some(tokens) = tokens {
+            return access.answer_script(*tokens, request).await;
+        }
 
         if PlatformAccess::owns_path(request.uri().path()) {
             let attributed = session.running.attribute_request();

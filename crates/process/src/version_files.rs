@@ -21,6 +21,7 @@ use crate::{
     confine::{Confinement, SandboxFiles, SandboxImage, WritablePaths, network_files},
     package::{PackageAccess, PackageArchive, UnpackedPackage},
     scratch,
+    script::PreparedScript,
     server_ports::ServerPorts,
     stale_packages, stop_signal,
     unpack_cache::UnpackCache,
@@ -39,12 +40,15 @@ pub(crate) struct UnpackFolder {
 }
 
 /// Kept until the last process of the version has ended.
+#[derive(Default)]
 pub(crate) struct VersionFiles {
     pub(crate) package: Option<Arc<UnpackedPackage>>,
     /// What a program may change in the package. None for a program for Lambda, which expects a read-only one.
     pub(crate) writable: Option<WritablePaths>,
     pub(crate) dependencies: Option<Arc<UnpackedPackage>>,
     pub(crate) image: Option<UnpackedImage>,
+    /// Instead of all others.
+    pub(crate) script: Option<PreparedScript>,
 }
 
 /// The root file system of a version: hard links to the files of its layers.
@@ -78,6 +82,7 @@ impl VersionFiles {
     pub(crate) fn for_sandbox(&self) -> SandboxFiles<'_> {
         SandboxFiles {
             package: self.package.as_deref().map(UnpackedPackage::root),
+            engine: None,
             writable: self.writable.as_ref(),
             dependencies: self.dependencies.as_deref().map(UnpackedPackage::root),
             image: self.image.as_ref().map(|image| SandboxImage {
@@ -170,7 +175,8 @@ impl UnpackFolder {
         let dependencies = process
             .dependencies
             .map(|zip| unpack_zip(zip.digest, local_copy(artifact, zip)?, false, PackageAccess::ReadOnly));
-        let mut files = VersionFiles { package, writable, dependencies: dependencies.transpose()?, image: None };
+        let mut files =
+            VersionFiles { package, writable, dependencies: dependencies.transpose()?, ..VersionFiles::default() };
 
         if let Some(image) = &process.image {
             let unpacked = self.unpack_image(artifact, image, &files.for_sandbox().mounts(), owner);

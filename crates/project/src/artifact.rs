@@ -8,8 +8,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use onrush_js_bundle::{Bundle, Handler};
-use onrush_types::{ArtifactRef, Code, Digest};
+use onrush_js_bundle::{Bundle, BundleOptions, BundleRules, Engine, Handler};
+use onrush_types::{ArtifactRef, Code, Digest, ScriptEngine};
 use sha2::Digest as _;
 
 use crate::{Note, ProjectError, Report, package::inspection};
@@ -23,6 +23,10 @@ pub struct LocalArtifact {
     pub id: ArtifactRef,
     /// The files that a bundle was made from.
     pub sources: Vec<PathBuf>,
+    /// What a bundle was made for.
+    pub engine: ScriptEngine,
+    /// Why that is `v8`, if the project names no engine.
+    pub why_v8: Option<String>,
     /// What a bundle exports.
     pub handlers: Vec<Handler>,
     /// What a bundle reads from `env`.
@@ -58,16 +62,36 @@ pub fn read(path: &Path) -> Result<LocalArtifact, ProjectError> {
     LocalArtifact::new(path, bytes)
 }
 
+/// How a script is bundled. `directory` is that of its manifest.
+pub fn bundle_options(engine: Option<ScriptEngine>, rules: &BundleRules, directory: &Path) -> BundleOptions {
+    let engine = engine.map(|engine| match engine {
+        ScriptEngine::Snapshot => Engine::Snapshot,
+        ScriptEngine::V8 => Engine::V8,
+    });
+    let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
+    BundleOptions { engine, rules: rules.clone(), directory }
+}
+
 /// Bundles a JavaScript or TypeScript file with what it imports.
 ///
 /// # Errors
 /// A file is missing or invalid. The message has its name and the line.
-pub fn bundle(path: &Path, report: Report<'_>) -> Result<LocalArtifact, ProjectError> {
-    let bundle = onrush_js_bundle::bundle(path).map_err(|error| ProjectError::bad_request(error.to_string()))?;
+pub fn bundle(path: &Path, options: &BundleOptions, report: Report<'_>) -> Result<LocalArtifact, ProjectError> {
+    let bundle =
+        onrush_js_bundle::bundle(path, options).map_err(|error| ProjectError::bad_request(error.to_string()))?;
     bundle.warnings.iter().for_each(|warning| report(Note::Warning(warning.to_string())));
     inspection::check_imports(path, &bundle.files, report);
-    let Bundle { bytes, files, handlers, variables, origin_fetch, .. } = bundle;
-    Ok(LocalArtifact { sources: files, handlers, variables, origin_fetch, ..LocalArtifact::new(path, bytes)? })
+    let engine = if bundle.engine == Engine::V8 { ScriptEngine::V8 } else { ScriptEngine::Snapshot };
+    let Bundle { bytes, why_v8, files, handlers, variables, origin_fetch, .. } = bundle;
+    Ok(LocalArtifact {
+        sources: files,
+        engine,
+        why_v8,
+        handlers,
+        variables,
+        origin_fetch,
+        ..LocalArtifact::new(path, bytes)?
+    })
 }
 
 impl LocalArtifact {
@@ -87,6 +111,8 @@ impl LocalArtifact {
             bytes: bytes.into(),
             id,
             sources: Vec::new(),
+            engine: ScriptEngine::default(),
+            why_v8: None,
             handlers: Vec::new(),
             variables: BTreeSet::new(),
             origin_fetch: None,

@@ -2,8 +2,10 @@
 
 mod caches; // what frameworks write while they serve
 mod fetch_handler; // projects for Workers, or with Hono
+mod framework; // which one a project uses, and for what it is built
 mod go; // servers in Go
 mod node; // servers and Lambda handlers in Node.js
+mod node_build; // builds of frameworks for Node.js
 mod php; // PHP without dependencies
 mod procfile; // the `web` command
 mod project; // what a manifest has to say
@@ -11,6 +13,7 @@ mod python; // WSGI and ASGI applications, other servers, and Lambda handlers
 mod recognize; // the order in which the kinds are tried
 mod site; // front ends and static files
 mod worker; // projects with a Wrangler file
+mod worker_build; // builds of frameworks for Workers
 
 use std::{
     fs,
@@ -21,6 +24,7 @@ use std::{
 use onrush_types::{Code, Label};
 
 use self::{
+    framework::Framework,
     project::{NewFile, Project, read_text},
     recognize::{list_marker_files, recognize},
 };
@@ -74,6 +78,7 @@ pub fn write_manifest(directory: &Path, name: Option<Label>) -> Result<WrittenMa
         Some(file) => worker::translate(directory, file, &name)?,
         None => {
             let project = recognize(directory)?.with_note(worker::describe_unused_file(directory));
+            let project = node_build::add_environment(project, &name);
             let manifest = format_manifest(&name, &project);
             (project, manifest)
         }
@@ -119,6 +124,8 @@ fn write_ignore_rules(directory: &Path, project: &Project) -> io::Result<Option<
     let ignored = read_text(&directory.join(".gitignore"));
     let is_ignored = |folder: &&&str| ignored.lines().any(|line| line.trim().trim_matches(['/', '*']) == **folder);
     rules.extend(project.build_outputs.iter().filter(is_ignored).map(|folder| format!("!/{folder}/")));
+    // It has the database that Astro uses for development.
+    rules.extend((project.framework == Some(Framework::Astro)).then(|| "/.astro/".to_owned()));
     rules.extend(project.serves_directory.then(|| "/onrush.toml".to_owned()));
     if rules.is_empty() {
         return Ok(None);
@@ -129,5 +136,7 @@ fn write_ignore_rules(directory: &Path, project: &Project) -> io::Result<Option<
     Ok(Some(Note::Info(format!("added to .onrushignore: {}", rules.join(" ")))))
 }
 
+#[cfg(test)]
+mod framework_tests;
 #[cfg(test)]
 mod tests;

@@ -20,6 +20,7 @@ use std::{
 };
 
 use bytesize::ByteSize;
+use onrush_js_bundle::BundleRules;
 use onrush_types::{
     ArtifactRef, FunctionSpec, ImageRef, Label, RuntimeKind, RuntimeName, WorkflowSpec, with_function_settings,
 };
@@ -32,7 +33,7 @@ pub use self::{
     foreign_pattern::explain_foreign_pattern,
     route::{ManifestRoute, parse_filter, to_ascii_host},
     trigger::ManifestTrigger,
-    wrangler::{BINDINGS_VARIABLE, is_wrangler_file},
+    wrangler::{BINDINGS_VARIABLE, is_wrangler_file, take_missing_bindings},
 };
 use crate::{Note, ProjectError, Report};
 
@@ -106,6 +107,9 @@ with_function_settings! {
         pub runtime_api: bool,
         /// Static files, which gateways serve in front of the code, or without any.
         pub assets: Option<AssetFolder>,
+        /// For a script: constants, aliases, and the types of imported files.
+        #[serde(default)]
+        pub bundle: BundleRules,
         /// The command that builds the source.
         pub build: Option<String>,
     }
@@ -172,18 +176,28 @@ impl Manifest {
             return Ok(PathBuf::from(DEFAULT_NAME));
         }
         let current = std::env::current_dir()?;
-        match find_project_above(&current) {
-            Some(directory) => {
-                if let Some(own) = wrangler::find_file(Path::new("")) {
+        let own = wrangler::find_file(Path::new(""));
+        match (find_project_above(&current), own) {
+            (Some(directory), own) => {
+                if let Some(own) = own {
                     let (own, used) = (own.display(), directory.join(DEFAULT_NAME));
                     report(Note::Info(format!("using {}; for {own}, pass `-f {own}`", used.display())));
                 }
                 Ok(directory.join(DEFAULT_NAME))
             }
-            None => wrangler::find_file(Path::new("")).ok_or_else(|| {
+            // Callers take the folder of the result for the project's.
+            (None, Some(own)) if wrangler::project_of_pointer(&own).is_some() => Ok(PathBuf::from(DEFAULT_NAME)),
+            (None, own) => own.ok_or_else(|| {
                 ProjectError::bad_request(format!("no {DEFAULT_NAME} in this directory or above it. {CREATE_MANIFEST}"))
             }),
         }
+    }
+
+    /// The file that [`Self::read`] reads for this path.
+    pub fn locate(path: &Path) -> PathBuf {
+        let folder = path.parent().filter(|_| path.ends_with(DEFAULT_NAME));
+        let found = folder.and_then(|folder| find_manifest(folder).or_else(|| wrangler::find_file(folder)));
+        found.unwrap_or_else(|| path.to_owned())
     }
 
     /// Reads and checks a manifest, with the overrides of an environment. Without `onrush.toml`, it reads `spin.toml`
@@ -192,9 +206,7 @@ impl Manifest {
     /// # Errors
     /// The file does not exist, or is invalid. The message names the invalid line or key.
     pub fn read(path: &Path, environment: Option<&str>) -> Result<Self, ProjectError> {
-        let folder = path.parent().filter(|_| path.ends_with(DEFAULT_NAME));
-        let found = folder.and_then(|folder| find_manifest(folder).or_else(|| wrangler::find_file(folder)));
-        let path = found.as_deref().unwrap_or(path);
+        let path = &Self::locate(path);
         let shown = path.display();
         let text = read_limited(path).and_then(onrush_types::decode_text).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => {
@@ -210,7 +222,8 @@ impl Manifest {
             )),
             _ => ProjectError::internal(format!("{shown}: {error}")),
         })?;
-        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let directory = wrangler::project_of_pointer(path).or(path.parent());
+        let directory = directory.filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let manifest = if wrangler::is_wrangler_file(path) {
             Self::parse_wrangler(path, &text, directory.to_owned(), environment)
         } else {
@@ -222,7 +235,8 @@ impl Manifest {
 
     fn parse_wrangler(path: &Path, text: &str, directory: PathBuf, environment: Option<&str>) -> Result<Self, String> {
         wrangler::check_environment(environment)?;
-        let file = wrangler::WranglerFile::parse(path, text)?;
+        let mut file = wrangler::WranglerFile::parse(path, text)?;
+        file.select_build(environment)?;
         let translation = file.translate(&file.name().ok_or("has no valid `name`; add one at its top")?, None)?;
         if let Some(why) = translation.describe_missing(environment) {
             return Err(format!("{why}. Remove them, or write a manifest without them with `onrush init`"));
@@ -340,6 +354,9 @@ impl ManifestFunction {
 
     /// Checks the settings as the cluster does, before anything is built or uploaded.
     fn check(&self) -> Result<(), String> {
+        if self.bundle != BundleRules::default() && self.runtime().kind() != RuntimeKind::Js {
+            return Err("`bundle` is for scripts, whose `source` is JavaScript or TypeScript".to_owned());
+        }
         let placeholder = ArtifactRef { digest: onrush_types::Digest([0; 32]), size: 1 };
         let mut spec = self.spec(placeholder);
         let image = |_| Box::new(ImageRef { reference: String::new(), config: placeholder, layers: vec![placeholder] });

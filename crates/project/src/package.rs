@@ -1,19 +1,23 @@
 //! Packages of programs: zips with their files.
 
+pub mod adapters; // what a package gets for the server of a framework
 pub mod assets; // which files of a folder are published, and their archive
 mod bytecode; // keeps Python's bytecode valid
 mod credentials; // files that may hold secrets
 mod entries; // what a directory contributes to its package
+pub mod framework_site; // the static files of a framework's build
 mod ignore_rules; // .gitignore, .onrushignore and .git
 pub mod inspection; // what zips, bundles and build contexts contain
+pub(crate) mod next_build; // where a build of Next.js has its parts
 pub mod node_modules; // whether they match the project and its lock
 pub mod python; // the dependencies of a project, as a zip of their own
 
 use std::{
+    collections::HashSet,
     fs::{self, File},
     io::{self, Cursor, Read as _, Write as _},
     os::unix::fs::PermissionsExt as _,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use zip::{ZipWriter, write::SimpleFileOptions};
@@ -59,14 +63,31 @@ pub fn read(path: &Path, needs_bootstrap: bool, report: Report<'_>) -> Result<Lo
     }
     let package = PackageEntries::collect(path).map_err(convert_error)?;
     package.report(report);
-    LocalArtifact::new(path, create_zip(&package).map_err(convert_error)?)
+    LocalArtifact::new(path, create_zip(package).map_err(convert_error)?)
 }
 
-fn create_zip(package: &PackageEntries) -> io::Result<Vec<u8>> {
+fn create_zip(package: PackageEntries) -> io::Result<Vec<u8>> {
+    combine_in_zip(&[(PathBuf::new(), package)], &[])
+}
+
+/// `folders` have their places in the zip, and `texts` their names. Of entries with the same name, the first counts.
+fn combine_in_zip(folders: &[(PathBuf, PackageEntries)], texts: &[(String, String)]) -> io::Result<Vec<u8>> {
     let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
+    let mut names = HashSet::new();
+    for (name, text) in texts {
+        names.insert(PathBuf::from(name));
+        zip.start_file(name.as_str(), SimpleFileOptions::default().unix_permissions(0o644))?;
+        zip.write_all(text.as_bytes())?;
+    }
+
     let mut bytes_left = MAX_ARTIFACT_BYTES;
-    for PackageEntry { name, link_target } in &package.entries {
-        let text = name.to_str().ok_or_else(|| io::Error::other(format!("the file name {name:?} is not UTF-8")))?;
+    let entries = folders.iter().flat_map(|folder| folder.1.entries.iter().map(move |entry| (folder, entry)));
+    for ((place, package), PackageEntry { name, link_target }) in entries {
+        let placed = place.join(name);
+        if !names.insert(placed.clone()) {
+            continue;
+        }
+        let text = placed.to_str().ok_or_else(|| io::Error::other(format!("the file name {name:?} is not UTF-8")))?;
         if let Some(target) = link_target {
             zip.add_symlink(text, target, SimpleFileOptions::default())?;
             continue;

@@ -1,15 +1,16 @@
 //! Channels between nodes: publishers and gateways reach a channel's owner.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{
-    StreamExt as _,
+    Stream, StreamExt as _,
     stream::{self, BoxStream},
 };
 use onrush_channels::{BatchStream, ChannelName, ChannelOwner, ChannelPeers, Event, EventBatch, EventId, EventKind};
 use onrush_types::{ClusterId, Code, CodedError, NodeId};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -22,14 +23,20 @@ use crate::{
 /// A connection to a peer carries up to 10,000 streams. The rest are left for publications.
 const MAX_FOLLOWS_PER_CONNECTION: usize = 8_000;
 
-/// A stream keeps buffers for its largest message as long as it lives, so a batch is sent in parts of about this size.
-const PART_BYTES: usize = 8 << 10;
+/// A stream keeps buffers for its largest message as long as it lives, so a batch is sent in parts that fit into the
+/// 8 KiB with which tonic starts.
+const PART_BYTES: usize = 7 << 10;
+
+/// Maximum number of batches whose parts are on their way to one gateway. Streams take turns, so a gateway that lags
+/// would otherwise hold a part of a batch for each channel.
+const MAX_OPEN_BATCHES: usize = 16;
 
 /// Serves the channels that this node owns.
 pub struct ChannelOwnerService {
     owner: Arc<ChannelOwner>,
     cluster: ClusterId,
     me: NodeId,
+    open_batches: Mutex<HashMap<NodeId, Arc<Semaphore>>>,
 }
 
 impl ChannelOwnerService {
@@ -39,7 +46,16 @@ impl ChannelOwnerService {
         cluster: ClusterId,
         me: NodeId,
     ) -> channel_owner_server::ChannelOwnerServer<Self> {
-        channel_owner_server::ChannelOwnerServer::new(Self { owner, cluster, me })
+        channel_owner_server::ChannelOwnerServer::new(Self { owner, cluster, me, open_batches: Mutex::default() })
+    }
+
+    fn open_batches_of(&self, gateway: NodeId) -> Arc<Semaphore> {
+        let mut gateways = self.open_batches.lock();
+        if let Some(permits) = gateways.get(&gateway) {
+            return Arc::clone(permits);
+        }
+        gateways.retain(|_, permits| Arc::strong_count(permits) > 1);
+        Arc::clone(gateways.entry(gateway).or_insert(Arc::new(Semaphore::new(MAX_OPEN_BATCHES))))
     }
 }
 
@@ -63,16 +79,37 @@ impl channel_owner_server::ChannelOwner for ChannelOwnerService {
         request: Request<wire::ChannelFollowRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         check_identity(&request, self.cluster, self.me)?;
-        let wire::ChannelFollowRequest { channel, after, joins_parts } = request.into_inner();
+        let wire::ChannelFollowRequest { channel, after, joining_node } = request.into_inner();
         let batches = self.owner.follow(&decode_name(channel)?, after.map(decode_id));
         let batches = batches.map_err(|error| code_status(error.code, error.why))?;
-        let part_bytes = if joins_parts { PART_BYTES } else { usize::MAX };
-        Ok(Response::new(batches.flat_map(move |batch| stream::iter(encode_batch(batch, part_bytes))).map(Ok).boxed()))
+        let Some(gateway) = joining_node else {
+            let whole = batches.flat_map(|batch| stream::iter(encode_batch(batch, usize::MAX)));
+            return Ok(Response::new(whole.map(Ok).boxed()));
+        };
+        let permits = self.open_batches_of(NodeId(gateway));
+        let parts = batches.flat_map(move |batch| one_at_a_time(encode_batch(batch, PART_BYTES), Arc::clone(&permits)));
+        Ok(Response::new(parts.map(Ok).boxed()))
     }
+}
+
+/// Several parts need a permit, until the last is taken.
+fn one_at_a_time(parts: Vec<wire::ChannelBatch>, permits: Arc<Semaphore>) -> impl Stream<Item = wire::ChannelBatch> {
+    stream::unfold((parts.into_iter(), permits, None), |(mut parts, permits, mut permit)| async move {
+        let part = parts.next()?;
+        if permit.is_some() {
+            // tonic would join the messages that are ready in one buffer.
+            tokio::task::yield_now().await;
+        } else if part.is_continued {
+            permit = Arc::clone(&permits).acquire_owned().await.ok();
+        }
+        let permit = permit.filter(|_| part.is_continued);
+        Some((part, (parts, permits, permit)))
+    })
 }
 
 /// Reaches the owners on other nodes.
 pub struct ChannelClient {
+    me: NodeId,
     connect: Box<dyn Fn() -> PeerChannels + Send + Sync>,
     /// Each user holds a reference to its set, so the reference count is the number of its streams.
     connections: Mutex<Vec<Arc<PeerChannels>>>,
@@ -80,8 +117,8 @@ pub struct ChannelClient {
 
 impl ChannelClient {
     /// `connect` returns a new set of connections whenever the others are full.
-    pub fn new(connect: impl Fn() -> PeerChannels + Send + Sync + 'static) -> Self {
-        Self { connect: Box::new(connect), connections: Mutex::default() }
+    pub fn new(me: NodeId, connect: impl Fn() -> PeerChannels + Send + Sync + 'static) -> Self {
+        Self { me, connect: Box::new(connect), connections: Mutex::default() }
     }
 
     fn connections_with_capacity(&self) -> Arc<PeerChannels> {
@@ -118,7 +155,7 @@ impl ChannelPeers for ChannelClient {
         let request = wire::ChannelFollowRequest {
             channel: Some(encode_name(channel)),
             after: after.map(encode_id),
-            joins_parts: true,
+            joining_node: Some(self.me.0),
         };
         let batches = client.follow(request).await.map_err(|status| unsent(owner, &status))?.into_inner();
         let batches = stream::unfold((batches, connections), |(mut batches, connections)| async move {
@@ -179,7 +216,7 @@ fn encode_event(event: Event, age: Duration) -> wire::ChannelEvent {
         EventKind::Latest => Kind::Latest,
         EventKind::Reset => Kind::Reset,
     };
-    wire::ChannelEvent { kind: kind.into(), data: event.data, age_us: to_micros(age) }
+    wire::ChannelEvent { kind: kind.into(), data: event.data, age_us: to_micros(age), is_continued: false }
 }
 
 fn decode_event(event: wire::ChannelEvent) -> Option<Event> {
@@ -200,12 +237,14 @@ fn encode_batch(batch: EventBatch, part_bytes: usize) -> Vec<wire::ChannelBatch>
     };
     let mut bytes = 0;
     for (event, age) in batch.events {
-        if bytes >= part_bytes {
+        let mut event = encode_event(event, age);
+        while bytes + event.data.len() > part_bytes {
+            let data = event.data.split_to(part_bytes.saturating_sub(bytes));
+            part.events.push(wire::ChannelEvent { data, is_continued: true, ..wire::ChannelEvent::default() });
             parts.push(wire::ChannelBatch { is_continued: true, ..std::mem::take(&mut part) });
             bytes = 0;
         }
-        let event = encode_event(event, age);
-        bytes += prost::Message::encoded_len(&event);
+        bytes += prost::encoding::message::encoded_len(1, &event);
         part.events.push(event);
     }
     parts.push(part);
@@ -213,32 +252,59 @@ fn encode_batch(batch: EventBatch, part_bytes: usize) -> Vec<wire::ChannelBatch>
 }
 
 fn decode_batch(batch: wire::ChannelBatch) -> Option<EventBatch> {
-    let with_age = |event: wire::ChannelEvent| {
+    let mut events = Vec::new();
+    let mut pieces = Vec::new();
+    for mut event in batch.events {
+        if event.is_continued {
+            pieces.push(event.data);
+            continue;
+        }
+        if !pieces.is_empty() {
+            pieces.push(event.data);
+            event.data = std::mem::take(&mut pieces).concat().into();
+        }
         let age = Duration::from_micros(event.age_us);
-        Some((decode_event(event)?, age))
-    };
-    Some(EventBatch {
-        after: decode_id(batch.after?),
-        discarded_age: batch.discarded_age_us.map(Duration::from_micros),
-        events: batch.events.into_iter().map(with_age).collect::<Option<_>>()?,
-    })
+        events.push((decode_event(event)?, age));
+    }
+    let discarded_age = batch.discarded_age_us.map(Duration::from_micros);
+    Some(EventBatch { after: decode_id(batch.after?), discarded_age, events })
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
+
+    #[tokio::test]
+    async fn batches_in_parts_take_turns_and_others_pass() {
+        let permits = Arc::new(Semaphore::new(1));
+        let send = |continued: &[bool]| {
+            let part = |&is_continued: &bool| wire::ChannelBatch { is_continued, ..wire::ChannelBatch::default() };
+            one_at_a_time(continued.iter().map(part).collect(), Arc::clone(&permits)).boxed()
+        };
+        let (mut first, mut second) = (send(&[true, false]), send(&[true, false]));
+        first.next().await.unwrap();
+        assert!(second.next().now_or_never().is_none());
+        assert!(send(&[false]).next().now_or_never().is_some());
+
+        first.next().await.unwrap();
+        assert!(second.next().now_or_never().is_some());
+    }
 
     #[test]
     fn batches_read_back() {
-        let event = |kind| (Event { kind, data: "2:1".into() }, Duration::from_millis(7));
-        let batch = EventBatch {
-            after: EventId { epoch: u64::MAX, sequence: 3 },
-            discarded_age: Some(Duration::ZERO),
-            events: [EventKind::Latest, EventKind::Message, EventKind::Reset].map(event).into(),
-        };
-        let parts = encode_batch(batch.clone(), 1);
-        let shape: Vec<_> = parts.iter().map(|part| (part.events.len(), part.is_continued)).collect();
-        assert_eq!(shape, [(1, true), (1, true), (1, false)]);
+        let event = |kind, data: String| (Event { kind, data: data.into() }, Duration::from_millis(7));
+        let mut events = vec![event(EventKind::Latest, "é".repeat(30_000)), event(EventKind::Reset, String::new())];
+        events.extend((0..2_000).map(|number| event(EventKind::Message, "x".repeat(number % 3))));
+        let after = EventId { epoch: u64::MAX, sequence: 3 };
+        let batch = EventBatch { after, discarded_age: Some(Duration::ZERO), events };
+
+        let parts = encode_batch(batch.clone(), PART_BYTES);
+        assert!(parts.iter().all(|part| prost::Message::encoded_len(part) < 8 << 10));
+        assert_eq!(parts.iter().position(|part| !part.is_continued), Some(parts.len() - 1));
+        let events = parts.iter().flat_map(|part| part.events.clone()).collect();
+        assert_eq!(decode_batch(wire::ChannelBatch { events, ..parts[0].clone() }), Some(batch.clone()));
         assert_eq!(decode_batch(encode_batch(batch.clone(), usize::MAX).remove(0)), Some(batch));
     }
 }

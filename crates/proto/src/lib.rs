@@ -14,6 +14,7 @@ pub mod control; // drain, logs, audit log, keys and certificates of another nod
 pub mod group_snapshots; // the state of a group of stores, for backups
 mod node_report; // recent calls of another node
 pub mod peers; // connections to other nodes
+pub mod purges; // of caches, between nodes
 mod redacted; // messages with secrets, which `Debug` does not print
 pub mod released; // the Raft messages of early releases, for tests
 pub mod stores; // key-value stores, between nodes and on disk

@@ -19,11 +19,15 @@ pub const CLUSTER_KEY: &str = "onrush-cluster";
 /// Metadata with the recipient's node id.
 pub const NODE_KEY: &str = "onrush-node";
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// A stream's window bounds the memory that one unread body takes.
 const STREAM_WINDOW: u32 = 256 << 10;
 /// The connection's window must never be the bottleneck: a few unread bodies would stop all others
 /// (docs/internals/design/connections.md).
 const CONNECTION_WINDOW: u32 = 1 << 30;
+/// Where no body waits for a client, the connection's window bounds what thousands of streams bring to a busy node.
+const PROMPT_CONNECTION_WINDOW: u32 = 4 << 20;
 /// Maximum size of a frame from a peer, in bytes. With the default of 16 KiB a photo arrives in a dozen pieces, which
 /// are read, counted and joined one by one.
 const MAX_FRAME_BYTES: u32 = 256 << 10;
@@ -56,7 +60,7 @@ struct ChannelPool {
     cluster: ClusterId,
     network: Arc<dyn Network>,
     find: Arc<dyn FindPeer>,
-    connect_timeout: Duration,
+    connection_window: u32,
     /// The channel of each node, with the address that it connects to.
     channels: Mutex<BTreeMap<NodeId, (String, PeerChannel)>>,
 }
@@ -89,8 +93,17 @@ impl Interceptor for RecipientInterceptor {
 impl PeerChannels {
     /// Channels for a member of `cluster`.
     pub fn new(cluster: ClusterId, network: Arc<dyn Network>, find: Arc<dyn FindPeer>) -> Self {
-        let connect_timeout = Duration::from_secs(1);
-        Self { inner: Arc::new(ChannelPool { cluster, network, find, connect_timeout, channels: Mutex::default() }) }
+        Self::with_window(cluster, network, find, CONNECTION_WINDOW)
+    }
+
+    /// Channels whose responses are all read as they arrive. One that is left unread would stop the others.
+    pub fn for_prompt_readers(cluster: ClusterId, network: Arc<dyn Network>, find: Arc<dyn FindPeer>) -> Self {
+        Self::with_window(cluster, network, find, PROMPT_CONNECTION_WINDOW)
+    }
+
+    fn with_window(cluster: ClusterId, network: Arc<dyn Network>, find: Arc<dyn FindPeer>, window: u32) -> Self {
+        let pool = ChannelPool { cluster, network, find, connection_window: window, channels: Mutex::default() };
+        Self { inner: Arc::new(pool) }
     }
 
     /// The channel to a node. It connects with the first request.
@@ -106,7 +119,8 @@ impl PeerChannels {
         {
             return Ok(channel.clone());
         }
-        let channel = dial(&self.inner.network, &address, Some(node), self.inner.connect_timeout)?;
+        let ChannelPool { network, connection_window, .. } = &*self.inner;
+        let channel = dial_with_window(network, &address, Some(node), CONNECT_TIMEOUT, *connection_window)?;
         let channel = PeerChannel::new(channel, RecipientInterceptor::new(self.inner.cluster, node)?);
         // Ids are never reused, so the channels of former members would pile up.
         channels.retain(|known, _| self.inner.find.find(*known).is_some());
@@ -131,6 +145,16 @@ pub fn dial(
     node: Option<NodeId>,
     timeout: Duration,
 ) -> Result<Channel, Status> {
+    dial_with_window(network, address, node, timeout, CONNECTION_WINDOW)
+}
+
+fn dial_with_window(
+    network: &Arc<dyn Network>,
+    address: &str,
+    node: Option<NodeId>,
+    timeout: Duration,
+    connection_window: u32,
+) -> Result<Channel, Status> {
     let uri = Uri::builder().scheme("http").authority(address).path_and_query("/").build();
     let uri = uri.map_err(|error| {
         Status::invalid_argument(format!("invalid address {address:?}: expected HOST:PORT ({error})"))
@@ -147,7 +171,7 @@ pub fn dial(
         .connect_timeout(timeout)
         .tcp_nodelay(true)
         .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_connection_window_size(connection_window)
         .max_frame_size(MAX_FRAME_BYTES)
         // The late answer to a cancelled request counts as an error, and the count never falls. With a limit, load
         // probes that time out would end the connection with all its calls, again and again in a busy cluster.

@@ -154,7 +154,8 @@ impl Permit for Arc<()> {
 #[async_trait]
 pub trait CodePeers: Send + Sync {
     /// Writes the compiled code of this name to `target`, if another node has it. Returns true only for code that a
-    /// key of the cluster proves to be from one of its nodes, because the runtime executes it unchecked.
+    /// key of the cluster proves to be from one of its nodes, because the runtime executes it unchecked. Without such
+    /// keys, only a runtime that knows the hashes of its files gets peers.
     async fn fetch(&self, name: &str, target: &Path) -> bool;
 }
 
@@ -179,6 +180,15 @@ pub trait Runtime: Send + Sync {
     /// [`PrepareError::Unfit`] says what is wrong with it.
     async fn inspect(&self, _path: PathBuf) -> Result<Inspection, PrepareError> {
         Ok(Inspection::default())
+    }
+
+    /// Downloads what the runtime itself needs for a version. [`Runtime::prepare`] does that too, but a worker calls
+    /// this first, so that a slow download delays no other version.
+    ///
+    /// # Errors
+    /// Why the download has failed.
+    async fn install(&self, _spec: &FunctionSpec) -> Result<(), PrepareError> {
+        Ok(())
     }
 
     /// Compiles or unpacks a version. Slow, so it runs once per version and off the threads that serve sockets. Later

@@ -51,6 +51,11 @@ pub(crate) struct Discard {
 }
 
 impl IncomingBody {
+    /// For a request that a service sends to itself.
+    pub const fn empty() -> Self {
+        Self { inner: None, is_http2: false, awaits_continue: false, discard: None }
+    }
+
     /// Replaces the body of a request that [`Server::serve`](crate::Server::serve) has passed to its service.
     /// [`adapt_tower`](crate::adapt_tower) does that for its services.
     pub fn wrap(mut request: Request<Incoming>) -> Request<Self> {

@@ -26,6 +26,7 @@ mod selection; // what a read returns, by its conditions and its range
 mod sign_request; // requests for signed URLs
 mod signed_objects; // requests with signed URLs
 mod signed_url; // what a signed URL permits
+mod single_use; // uploads whose URL works once
 #[cfg(test)]
 mod test_client;
 mod timestamp;
@@ -38,7 +39,7 @@ pub use self::{
     keys::{MAX_VALUE_BYTES, read_value},
     object_headers::ObjectHeaders,
     object_store::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey},
-    platform::{CallingFunction, Platform, PlatformAccess, PlatformHandle},
+    platform::{CacheProvider, CallingFunction, Platform, PlatformAccess, PlatformHandle},
     preconditions::{Preconditions, Validators},
     selection::Selection,
     signed_objects::SignedObjects,

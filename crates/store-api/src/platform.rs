@@ -1,5 +1,5 @@
-//! The paths of `$ONRUSH_STATE_URL` that start work: calls of functions, workflows and SQL. Runtimes pass such requests
-//! to a [`Platform`], which a higher layer implements.
+//! The paths of `$ONRUSH_STATE_URL` that are not for stores: calls of functions, workflows, SQL and caches. Runtimes
+//! pass such requests to a [`Platform`], which a higher layer implements.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -32,14 +32,28 @@ pub trait Platform: Send + Sync {
     ) -> Response<Body>;
 }
 
+/// Keeps the caches of functions.
+pub trait CacheProvider: Send + Sync {
+    /// What serves a version's requests below `/v1/cache`. The function's entries last as long as any such value.
+    fn open(&self, caller: &CallingFunction) -> Arc<dyn Platform>;
+}
+
 /// The node's [`Platform`]. It depends on the runtimes, so it is set after they are built, and not kept alive by them.
 #[derive(Clone, Default)]
-pub struct PlatformHandle(Arc<OnceLock<Weak<dyn Platform>>>);
+pub struct PlatformHandle {
+    platform: Arc<OnceLock<Weak<dyn Platform>>>,
+    caches: Arc<OnceLock<Arc<dyn CacheProvider>>>,
+}
 
 impl PlatformHandle {
     /// Only the first call has an effect.
     pub fn connect(&self, platform: Weak<dyn Platform>) {
-        self.0.set(platform).ok();
+        self.platform.set(platform).ok();
+    }
+
+    /// Gives caches to the versions that are prepared from now on. Only the first call has an effect.
+    pub fn connect_caches(&self, caches: Arc<dyn CacheProvider>) {
+        self.caches.set(caches).ok();
     }
 }
 
@@ -48,25 +62,38 @@ impl PlatformHandle {
 pub struct PlatformAccess {
     handle: PlatformHandle,
     caller: Arc<CallingFunction>,
+    caches: Option<Arc<dyn Platform>>,
 }
 
 impl PlatformAccess {
     /// The access of one version.
     pub fn new(handle: PlatformHandle, name: FunctionName, spec: Arc<FunctionSpec>) -> Self {
-        Self { handle, caller: Arc::new(CallingFunction { name, spec }) }
+        let caller = Arc::new(CallingFunction { name, spec });
+        let caches = handle.caches.get().map(|caches| caches.open(&caller));
+        Self { handle, caller, caches }
     }
 
     /// Whether a path is for the platform, and not for a store.
     pub fn owns_path(path: &str) -> bool {
-        let first = path.strip_prefix("/v1/").and_then(|path| path.split('/').next());
-        matches!(first, Some("assets" | "functions" | "calls" | "channels" | "workflows" | "runs" | "sql"))
+        matches!(
+            first_segment(path),
+            Some("assets" | "cache" | "functions" | "calls" | "channels" | "pictures" | "workflows" | "runs" | "sql")
+        )
     }
 
     /// Answers a request that the function sends during `parent`.
     pub async fn answer(&self, parent: ParentCall, request: Request<Body>) -> Response<Body> {
-        match self.handle.0.get().and_then(Weak::upgrade) {
+        let platform = match first_segment(request.uri().path()) {
+            Some("cache") => self.caches.clone(),
+            _ => self.handle.platform.get().and_then(Weak::upgrade),
+        };
+        match platform {
             Some(platform) => platform.answer(&self.caller, parent, request).await,
             None => error_response(&StoreError::new(Code::Unavailable, "calls and workflows need a running cluster")),
         }
     }
+}
+
+fn first_segment(path: &str) -> Option<&str> {
+    path.strip_prefix("/v1/")?.split('/').next()
 }

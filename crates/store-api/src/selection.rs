@@ -7,7 +7,7 @@ use http::{
     header::{ACCEPT_RANGES, CONTENT_RANGE, ETAG, IF_RANGE, LAST_MODIFIED, RANGE},
     request::Parts,
 };
-use onrush_invoke::Body;
+use onrush_invoke::{Body, parse_byte_range};
 use onrush_kv::StoreError;
 
 use crate::{
@@ -43,7 +43,11 @@ impl Selection {
             (Evaluation::Failed, _) => Self::Failed,
             (Evaluation::NotModified, _) => Self::NotModified,
             (Evaluation::Proceed, Some(range)) if holds_if_range(headers, current) => {
-                parse_range(range, size).unwrap_or(Self::Whole)
+                match parse_byte_range(range, size) {
+                    Some(range) if range.is_empty() => Self::Unsatisfiable,
+                    Some(range) => Self::Part(range),
+                    None => Self::Whole,
+                }
             }
             (Evaluation::Proceed, _) => Self::Whole,
         })
@@ -112,37 +116,6 @@ fn holds_if_range(headers: &HeaderMap, current: &Validators) -> bool {
     single_field(headers, &IF_RANGE).is_some_and(|condition| {
         [current.entity_tag(), current.last_modified()].iter().flatten().any(|validator| validator == condition)
     })
-}
-
-/// Parses a single range of bytes. `None` for other units, several ranges and invalid ones, which section 14.2 allows
-/// to ignore.
-fn parse_range(text: &str, size: u64) -> Option<Selection> {
-    let (_, ranges) = text.split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
-    let mut ranges = ranges.split(',').map(str::trim).filter(|range| !range.is_empty());
-    let (first, last) = ranges.next().filter(|_| ranges.next().is_none())?.split_once('-')?;
-    let range = match (first.trim(), last.trim()) {
-        ("", length) => {
-            let length = parse_position(length)?;
-            if size == 0 && length > 0 {
-                // Satisfiable, but `content-range` cannot express it.
-                return Some(Selection::Whole);
-            }
-            size.saturating_sub(length)..size
-        }
-        (first, "") => parse_position(first)?..size,
-        (first, last) => {
-            let first = parse_position(first)?;
-            let last = parse_position(last).filter(|last| first <= *last)?;
-            first..size.min(last.saturating_add(1))
-        }
-    };
-    Some(if range.is_empty() { Selection::Unsatisfiable } else { Selection::Part(range) })
-}
-
-/// A number beyond 64 bits is behind the end of any content.
-fn parse_position(text: &str) -> Option<u64> {
-    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    is_number.then(|| text.parse().unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::{
     objects::MAX_TYPE_BYTES,
     query::{Parameters, bad_request},
     signed_url::{UrlAction, UrlGrant},
+    single_use::new_nonce,
     timestamp::from_seconds,
 };
 
@@ -61,13 +62,17 @@ fn read_grant(clock: &dyn WallClock, name: ObjectName, mut parameters: Parameter
     let media_type = parameters.take("type").map(check_type_pattern).transpose()?;
     let ttl_seconds = parameters.take_duration("ttl")?.map(|ttl| ttl.as_secs().max(1));
     let filename = parameters.take("filename").map(check_filename).transpose()?;
-    parameters.finish("sign, for, filename, max, type and ttl")?;
+    let nonce = parameters.take_flag("once")?.then(new_nonce);
+    parameters.finish("sign, for, filename, max, type, ttl and once")?;
 
     if validity > MAX_VALIDITY {
         return Err(bad_request("a signed URL is valid for at most 366 days"));
     }
     if action == UrlAction::Get && (max_bytes.is_some() || media_type.is_some() || ttl_seconds.is_some()) {
         return Err(bad_request("max, type and ttl are for uploads: they need sign=PUT"));
+    }
+    if action == UrlAction::Get && nonce.is_some() {
+        return Err(bad_request("once is for uploads: it needs sign=PUT"));
     }
     if action == UrlAction::Put && filename.is_some() {
         return Err(bad_request("filename is for downloads: it needs sign=GET"));
@@ -82,7 +87,7 @@ fn read_grant(clock: &dyn WallClock, name: ObjectName, mut parameters: Parameter
         UrlAction::Get => end.next_multiple_of(rounding_seconds(seconds)),
         UrlAction::Put => end,
     };
-    Ok(UrlGrant { action, name, until, era: clock.era(), media_type, max_bytes, ttl_seconds, filename })
+    Ok(UrlGrant { action, name, until, era: clock.era(), media_type, max_bytes, ttl_seconds, filename, nonce })
 }
 
 /// The end of a URL for reading is rounded up to a multiple of this: all callers within that time get the same URL, and

@@ -8,8 +8,9 @@ use http::{
     request::Parts,
 };
 use onrush_invoke::Body;
-use onrush_kv::{Consistency, StoreError};
+use onrush_kv::{Consistency, KeyValueStore, StoreError};
 use onrush_seams::WallClock;
+use onrush_types::Code;
 
 use crate::{
     ObjectInfo, ObjectStore,
@@ -20,19 +21,21 @@ use crate::{
     refuse_internal_store,
     selection::Selection,
     signed_url::{UrlAction, UrlGrant, is_signed},
+    single_use::upload_once,
 };
 
 /// Serves the objects of a cluster to requests with signed URLs.
 #[derive(Clone)]
 pub struct SignedObjects {
     objects: Arc<dyn ObjectStore>,
+    keys: Arc<dyn KeyValueStore>,
     clock: Arc<dyn WallClock>,
 }
 
 impl SignedObjects {
-    /// Serves these objects.
-    pub fn new(objects: Arc<dyn ObjectStore>, clock: Arc<dyn WallClock>) -> Self {
-        Self { objects, clock }
+    /// Serves these objects. `keys` records which single-use URLs were used.
+    pub fn new(objects: Arc<dyn ObjectStore>, keys: Arc<dyn KeyValueStore>, clock: Arc<dyn WallClock>) -> Self {
+        Self { objects, keys, clock }
     }
 
     /// Whether a URL is signed. Other paths below `/objects/` belong to the routes.
@@ -58,10 +61,25 @@ impl SignedObjects {
     /// [`StoreError`].
     pub async fn answer(&self, grant: &UrlGrant, request: Request<Body>) -> Result<Response<Body>, StoreError> {
         let (parts, body) = request.into_parts();
-        match grant.action {
-            UrlAction::Get => self.download(grant, &parts).await,
-            UrlAction::Put => self.upload(grant, &parts.headers, body).await,
+        match (grant.action, &grant.nonce) {
+            (UrlAction::Get, _) => self.download(grant, &parts).await,
+            (UrlAction::Put, None) => self.upload(grant, &parts.headers, body).await,
+            (UrlAction::Put, Some(nonce)) => {
+                // In a task, so that an upload whose client disconnects still frees its URL.
+                let task = tokio::spawn(self.clone().upload_once(grant.clone(), nonce.clone(), parts.headers, body));
+                task.await.map_err(|_| StoreError::new(Code::OutcomeUnknown, "the node stopped during the upload"))?
+            }
         }
+    }
+
+    async fn upload_once(
+        self,
+        grant: UrlGrant,
+        nonce: String,
+        headers: HeaderMap,
+        body: Body,
+    ) -> Result<Response<Body>, StoreError> {
+        upload_once(&*self.keys, &grant, &nonce, self.upload(&grant, &headers, body)).await
     }
 
     async fn download(&self, grant: &UrlGrant, request: &Parts) -> Result<Response<Body>, StoreError> {

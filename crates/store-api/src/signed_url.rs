@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! /objects/STORE.NAMESPACE/KEY?until=SECONDS[&era=NUMBER][&filename=NAME]&sig=SIGNATURE
-//! /objects/STORE.NAMESPACE/KEY?until=SECONDS[&era=NUMBER][&type=TYPE][&max=BYTES][&ttl=SECONDS]&sig=SIGNATURE
+//! /objects/STORE.NAMESPACE/KEY?until=SECONDS[&era=NUMBER][&type=TYPE][&max=BYTES][&ttl=SECONDS]
+//!     [&once=NONCE]&sig=SIGNATURE
 //! ```
 //!
 //! The signature is the HMAC-SHA256 of the method, a space, and the URL before `&sig=`, in base64url. Pure.
@@ -66,6 +67,8 @@ pub struct UrlGrant {
     pub(crate) ttl_seconds: Option<u64>,
     /// The name under which browsers save a download.
     pub(crate) filename: Option<String>,
+    /// Set if the URL permits only one upload.
+    pub(crate) nonce: Option<String>,
 }
 
 impl UrlGrant {
@@ -96,7 +99,9 @@ impl UrlGrant {
         }
         // Shared links get tracking parameters, which have no effect. Those of an upload may be meant to have one.
         if grant.action == UrlAction::Put {
-            parameters.finish("until, type, max, ttl and sig").map_err(|unknown| forbidden(unknown.to_string()))?;
+            parameters
+                .finish("until, type, max, ttl, once and sig")
+                .map_err(|unknown| forbidden(unknown.to_string()))?;
         }
         // `verify_slice` takes the same time whatever the signature is.
         let is_valid = |key| grant.authenticate(key).verify_slice(&signature).is_ok();
@@ -118,13 +123,14 @@ impl UrlGrant {
         let media_type = take_for(UrlAction::Put, "type");
         let max_bytes = take_for(UrlAction::Put, "max").map(|text| text.parse()).transpose().ok()?;
         let ttl_seconds = take_for(UrlAction::Put, "ttl").map(|text| text.parse()).transpose().ok()?;
+        let nonce = take_for(UrlAction::Put, "once");
         let filename = take_for(UrlAction::Get, "filename");
 
         let StatePath { store, key, .. } = StatePath::parse(path).ok()??;
         let (name, namespace) = store.split_once('.')?;
         let store = StoreName::new(namespace.parse().ok()?, name.parse().ok()?);
         let name = ObjectName { store, key: key?.parse().ok()? };
-        Some(Self { action, name, until, era, media_type, max_bytes, ttl_seconds, filename })
+        Some(Self { action, name, until, era, media_type, max_bytes, ttl_seconds, filename, nonce })
     }
 
     /// The URL up to its signature. The same for all spellings of a path that mean the same key.
@@ -143,6 +149,9 @@ impl UrlGrant {
         }
         if let Some(ttl_seconds) = self.ttl_seconds {
             query.append_pair("ttl", &ttl_seconds.to_string());
+        }
+        if let Some(nonce) = &self.nonce {
+            query.append_pair("once", nonce);
         }
         if let Some(filename) = &self.filename {
             query.append_pair("filename", filename);

@@ -2,9 +2,11 @@
 
 mod async_policy; // retries and destinations of asynchronous calls
 mod document; // its settings as users write them
+mod pictures; // what the picture service may do
 mod program; // what only programs have
 mod queue_limits; // rate and concurrency of asynchronous calls
 mod runtime_name; // the values of `runtime`
+mod script_engine; // the values of `engine`
 mod warm_up; // requests before a script's snapshot
 
 use std::{collections::BTreeMap, time::Duration};
@@ -15,12 +17,17 @@ use utoipa::ToSchema;
 pub use self::{
     async_policy::{AsyncPolicy, CallDestination},
     document::FunctionSettings,
+    pictures::Pictures,
     program::{Affinity, ImageRef, ProcessSpec},
     queue_limits::{FlowLimits, QueueLimits},
     runtime_name::{Language, ManagedRuntime, RuntimeName},
+    script_engine::ScriptEngine,
     warm_up::WarmUpRequest,
 };
 use crate::{Annotations, Digest, EgressRule, Label, SECRETS_PER_FUNCTION, annotation_problem, secret, store};
+
+/// The settings of programs that a script on V8 has too.
+const POOL_FIELDS: [&str; 4] = ["instance-concurrency", "warm", "freeze", "start-timeout"];
 
 /// Which runtime executes a function's code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -92,6 +99,9 @@ impl Default for Limits {
 pub struct FunctionSpec {
     /// Which runtime executes it.
     pub runtime: RuntimeKind,
+    /// Which engine runs a script.
+    #[serde(default, skip_serializing_if = "ScriptEngine::is_snapshot")]
+    pub engine: ScriptEngine,
     /// The code: a component, JavaScript, a package, or the configuration of an image that contains the code. Without
     /// code, the same as `assets`.
     pub artifact: ArtifactRef,
@@ -131,6 +141,9 @@ pub struct FunctionSpec {
     /// Each node stores the cacheable responses to the function's outgoing requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fetch_cache: bool,
+    /// The function has `/cdn-cgi/image/` and `env.IMAGES`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pictures: Option<Pictures>,
     /// Running a call twice is harmless, so the platform may retry a call that may have run.
     #[serde(default)]
     pub idempotent: bool,
@@ -160,6 +173,7 @@ impl FunctionSpec {
     pub fn new(runtime: RuntimeKind, artifact: ArtifactRef) -> Self {
         Self {
             runtime,
+            engine: ScriptEngine::Snapshot,
             artifact,
             limits: Limits::default(),
             environment: BTreeMap::new(),
@@ -173,6 +187,7 @@ impl FunctionSpec {
             assets: None,
             warm_up: Vec::new(),
             fetch_cache: false,
+            pictures: None,
             idempotent: false,
             process: ProcessSpec::default(),
             async_policy: AsyncPolicy::default(),
@@ -192,6 +207,11 @@ impl FunctionSpec {
         std::iter::once(self.artifact).chain(self.process.dependencies).chain(of_image).chain(assets)
     }
 
+    /// Whether its calls run in processes, which need the isolation of programs.
+    pub const fn has_processes(&self) -> bool {
+        matches!(self.runtime, RuntimeKind::Process) || !self.engine.is_snapshot()
+    }
+
     /// Whether the function may call other functions or use workflows.
     pub const fn starts_work(&self) -> bool {
         !self.calls.is_empty() || !self.workflows.is_empty()
@@ -200,7 +220,8 @@ impl FunctionSpec {
     /// Whether the function gets `$ONRUSH_STATE_URL`.
     pub const fn has_state_url(&self) -> bool {
         let has_data = !self.stores.is_empty() || !self.databases.is_empty();
-        has_data || self.starts_work() || !self.channels.is_empty() || self.assets.is_some()
+        let has_files = self.assets.is_some() || self.pictures.is_some();
+        has_data || has_files || self.starts_work() || !self.channels.is_empty() || !self.engine.is_snapshot()
     }
 
     /// Whether the version is an image alone, without a package.
@@ -230,15 +251,8 @@ impl FunctionSpec {
         check(in_range, "memory", format!("must be between 64KiB and 4GiB, not {memory} bytes"));
         let positive = concurrency.is_none_or(|calls| calls > 0);
         check(positive, "concurrency", "must be at least 1; leave it out for no cap".to_owned());
-        let wasm = self.runtime != RuntimeKind::Process;
-        if wasm {
-            for field in self.process.given_fields() {
-                check(false, field, "is for programs: runtime = \"process\"".to_owned());
-            }
-        } else {
-            for SpecProblem { field, why } in self.process.problems() {
-                check(false, field, why);
-            }
+        for SpecProblem { field, why } in self.process_problems() {
+            check(false, field, why);
         }
         check(self.artifact.size > 0, "source", "the artifact is empty".to_owned());
         for (key, value) in &self.environment {
@@ -253,7 +267,7 @@ impl FunctionSpec {
         check(bytes <= 64 << 10, "environment", format!("at most 64KiB in all, not {bytes} bytes"));
         check(self.egress.len() <= 256, "egress", format!("at most 256 entries, not {}", self.egress.len()));
         for entry in &self.egress {
-            let read = if wasm { EgressRule::parse_http(entry) } else { entry.parse() };
+            let read = if self.has_processes() { entry.parse() } else { EgressRule::parse_http(entry) };
             check(read.is_ok(), "egress", format!("{entry:?}: {}", read.err().unwrap_or_default()));
         }
         for (field, names) in self.listed_names() {
@@ -269,6 +283,25 @@ impl FunctionSpec {
         check(annotations.is_none(), "annotations", annotations.unwrap_or_default());
         problems.extend(self.asset_problems());
         problems.extend(self.setup_problems());
+        problems.extend(self.picture_problems().into_iter().map(|why| SpecProblem { field: "pictures", why }));
+        problems
+    }
+
+    /// Settings of processes that are invalid, or that the function's runtime does not have.
+    fn process_problems(&self) -> Vec<SpecProblem> {
+        if self.runtime == RuntimeKind::Process {
+            return self.process.problems();
+        }
+        let mut problems = self.process.problems();
+        problems.retain(|problem| self.has_processes() && POOL_FIELDS.contains(&problem.field));
+        for field in self.process.given_fields() {
+            let why = match POOL_FIELDS.contains(&field) {
+                true if self.has_processes() => continue,
+                true if self.runtime == RuntimeKind::Js => "is for programs, and for scripts with engine = \"v8\"",
+                true | false => "is for programs: runtime = \"process\"",
+            };
+            problems.push(SpecProblem { field, why: why.to_owned() });
+        }
         problems
     }
 
@@ -294,6 +327,19 @@ impl FunctionSpec {
         Some(SpecProblem { field: "assets", why: why.to_owned() })
     }
 
+    fn picture_problems(&self) -> Vec<String> {
+        let Some(pictures) = &self.pictures else { return Vec::new() };
+        let mut problems = pictures.problems();
+        let variables = self.environment.keys().map(|name| ("environment", name.as_str(), name.clone()));
+        let lists = self.listed_names().into_iter().chain([("secrets", self.secrets.as_slice())]);
+        let listed = lists
+            .flat_map(|(field, names)| names.iter().map(move |name| (field, name.as_str(), secret::variable(name))));
+        for (field, name, _) in variables.chain(listed).filter(|(_, _, variable)| variable == Pictures::BINDING) {
+            problems.push(format!("binds env.{}, but {field} has {name:?}: rename that", Pictures::BINDING));
+        }
+        problems
+    }
+
     /// Settings that save the setup of calls, and the runtimes that have them.
     fn setup_problems(&self) -> Vec<SpecProblem> {
         let problem = |field, why: &str| SpecProblem { field, why: why.to_owned() };
@@ -301,6 +347,9 @@ impl FunctionSpec {
             warm_up::list_problems(&self.warm_up).iter().map(|why| problem("warm-up", why)).collect();
         if !self.warm_up.is_empty() && self.runtime != RuntimeKind::Js {
             problems.push(problem("warm-up", "is for scripts; a program has `warm` and `ready`"));
+        }
+        if !self.engine.is_snapshot() && self.runtime != RuntimeKind::Js {
+            problems.push(problem("engine", "is for scripts: runtime = \"js\""));
         }
         if self.fetch_cache && !matches!(self.runtime, RuntimeKind::Js | RuntimeKind::Wasm) {
             problems.push(problem("fetch-cache", "is for scripts and components; a program keeps its own cache"));
@@ -359,6 +408,20 @@ mod tests {
         );
         let process = ProcessSpec { calls: Some(0), warm: 1_001, ..process };
         assert_eq!(fields(&FunctionSpec { process, ..program }), ["instance-concurrency", "warm"]);
+    }
+
+    #[test]
+    fn only_a_script_has_an_engine_and_on_v8_the_settings_of_a_pool() {
+        let fields = |spec: &FunctionSpec| spec.problems().iter().map(|p| p.field).collect::<Vec<_>>();
+        assert_eq!(fields(&FunctionSpec { engine: ScriptEngine::V8, ..spec() }), ["engine"]);
+
+        let process = ProcessSpec { calls: Some(10), warm: 1, ..ProcessSpec::default() };
+        let mut script = FunctionSpec { runtime: RuntimeKind::Js, process, ..spec() };
+        assert_eq!(fields(&script), ["instance-concurrency", "warm"]);
+        script.engine = ScriptEngine::V8;
+        assert!(fields(&script).is_empty());
+        (script.process.warm, script.process.container) = (1_001, true);
+        assert_eq!(fields(&script), ["warm", "container"]);
     }
 
     #[test]

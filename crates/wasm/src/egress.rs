@@ -63,6 +63,11 @@ impl EgressError {
         Self::new(HttpError::HttpRequestDenied, reason)
     }
 
+    /// The function may send no requests at all.
+    pub(crate) fn without_egress() -> Self {
+        Self::denied("the function has no 'egress', which lists the hosts that it may call")
+    }
+
     /// Whether this node refused the request.
     pub(crate) const fn is_refusal(&self) -> bool {
         matches!(self.error, HttpError::HttpRequestDenied | HttpError::DestinationIpProhibited)

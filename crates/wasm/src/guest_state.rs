@@ -20,7 +20,7 @@ use onrush_invoke::{Body, ParentCall};
 use onrush_kv::StoreError;
 use onrush_runtime::Artifact;
 use onrush_store_api::{ClusterState, PlatformAccess, StateAccess, StoreScope};
-use onrush_types::{Code, Label};
+use onrush_types::{Code, Label, RuntimeKind};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime::component::Linker;
 use wasmtime_wasi_http::{Error as HttpError, WasiBody};
@@ -45,6 +45,8 @@ const STATE_URL_VARIABLE: &str = "ONRUSH_STATE_URL";
 pub(crate) struct GuestState {
     stores: Result<StateAccess, StoreError>,
     platform: PlatformAccess,
+    /// Whether the function is told the address. Each component may use its cache there; scripts know it anyway.
+    has_variable: bool,
 }
 
 impl GuestState {
@@ -52,12 +54,14 @@ impl GuestState {
     pub(crate) fn new(artifact: &Artifact, state: Option<&ClusterState>) -> Arc<Self> {
         let handle = state.map(|state| state.platform.clone()).unwrap_or_default();
         let platform = PlatformAccess::new(handle, artifact.function.clone(), Arc::clone(&artifact.spec));
-        Arc::new(Self { stores: grant_access(artifact, state), platform })
+        let stores = grant_access(artifact, state);
+        let has_variable = stores.is_ok() || (state.is_some() && artifact.spec.runtime != RuntimeKind::Js);
+        Arc::new(Self { stores, platform, has_variable })
     }
 
     /// Tells the function where the HTTP interface is, unless it has set the variable itself.
     pub(crate) fn add_variable(&self, environment: &mut Vec<(String, String)>) {
-        if self.stores.is_ok() && !environment.iter().any(|(name, _)| name == STATE_URL_VARIABLE) {
+        if self.has_variable && !environment.iter().any(|(name, _)| name == STATE_URL_VARIABLE) {
             environment.push((STATE_URL_VARIABLE.to_owned(), STATE_URL.to_owned()));
         }
     }

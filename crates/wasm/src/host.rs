@@ -28,7 +28,7 @@ use wasmtime_wasi_http::{
 
 use crate::{
     Config,
-    cache_api::{self, is_cache_request},
+    cache_api::is_cache_request,
     cgi::CgiCall,
     egress::{EgressClient, EgressError, FunctionEgress},
     engines::World,
@@ -71,8 +71,8 @@ pub(crate) struct StoreTemplate {
     pub(crate) snapshot: Option<Arc<MappedSnapshot>>,
     egress: Option<Arc<FunctionEgress>>,
     state: Arc<GuestState>,
-    /// Only for scripts.
-    script_cache: Option<Arc<FunctionCache>>,
+    cache: Arc<FunctionCache>,
+    is_script: bool,
 }
 
 impl StoreTemplate {
@@ -86,7 +86,7 @@ impl StoreTemplate {
     ) -> Self {
         let spec = &artifact.spec;
         let state = GuestState::new(artifact, cluster_state);
-        let open_cache = || caches.open(&artifact.function);
+        let cache = caches.open(&artifact.function);
         Self {
             config,
             memory_budget,
@@ -94,9 +94,10 @@ impl StoreTemplate {
             memory_limit: spec.limits.memory,
             log: artifact.log.clone(),
             snapshot: None,
-            egress: FunctionEgress::new(spec, egress_client, spec.fetch_cache.then(open_cache)),
+            egress: FunctionEgress::new(spec, egress_client, spec.fetch_cache.then(|| Arc::clone(&cache))),
             state,
-            script_cache: (spec.runtime == RuntimeKind::Js).then(open_cache),
+            cache,
+            is_script: spec.runtime == RuntimeKind::Js,
         }
     }
 
@@ -146,7 +147,8 @@ impl StoreTemplate {
             sent_requests: 0,
             liveness: None,
             reply: Weak::new(),
-            script_cache: self.script_cache.clone(),
+            cache: Arc::clone(&self.cache),
+            is_script: self.is_script,
         };
         let limits = InstanceLimits::new(self.memory_limit, config, self.memory_budget.clone());
         Host { wasi, http, hooks, limits, stdout, stderr, outgoing_values: None, snapshot_call: None }
@@ -270,8 +272,8 @@ struct HttpHooks {
     /// Tells requests to the cluster's state that the guest still exists. `None` until the first one.
     liveness: Option<Arc<()>>,
     reply: Weak<ReplyState>,
-    /// Only for scripts.
-    script_cache: Option<Arc<FunctionCache>>,
+    cache: Arc<FunctionCache>,
+    is_script: bool,
 }
 
 /// A reply, and the work that drives its connection.
@@ -295,7 +297,7 @@ impl WasiHttpHooks for HttpHooks {
         options: Option<RequestOptions>,
         _: ConnectionTask,
     ) -> Box<dyn Future<Output = SentRequest> + Send> {
-        let is_script = self.script_cache.is_some();
+        let is_script = self.is_script;
         if is_script && is_wait_until_request(request.uri()) {
             if let Some(reply) = self.reply.upgrade() {
                 reply.outlive_caller();
@@ -303,8 +305,10 @@ impl WasiHttpHooks for HttpHooks {
             // The script closes the request without waiting for a response.
             return Box::new(ready(Err(HttpError::ConnectionTerminated)));
         }
-        if let Some(cache) = self.script_cache.as_ref().filter(|_| is_cache_request(request.uri())).cloned() {
-            return Box::new(async move { Ok(without_task(cache_api::answer(&cache, request).await)) });
+        if is_cache_request(request.uri()) {
+            let cache = Arc::clone(&self.cache);
+            let started = self.call.started;
+            return Box::new(async move { Ok(without_task(cache.answer(request, started).await)) });
         }
 
         let log = self.log.clone();
@@ -325,9 +329,7 @@ impl WasiHttpHooks for HttpHooks {
             let sent = match egress {
                 _ if is_for_state => state.answer(request, instance, parent).await,
                 Some(egress) => egress.send(request, options.unwrap_or_default(), sent_before).await,
-                None => {
-                    Err(EgressError::denied("the function has no 'egress', which lists the hosts that it may call"))
-                }
+                None => Err(EgressError::without_egress()),
             };
             match sent {
                 Ok(response) => Ok(without_task(response)),

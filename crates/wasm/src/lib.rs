@@ -4,7 +4,7 @@
 //! Does not know: when a function is called, and on which node; the worker and the router decide that.
 mod aot_compiler; // artifacts to compiled code, one at a time
 mod background; // the priorities at which new code is prepared
-mod cache_api; // `caches` of scripts
+mod cache_api; // the caches of functions, also for programs
 mod call_driver; // one call from outside of its guest: deadline, head and body
 mod cgi; // programs that read standard input and write their reply to standard output
 mod code_cache; // compiled code on disk; unsafe

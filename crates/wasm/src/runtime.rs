@@ -8,7 +8,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use onrush_cache::FunctionCaches;
+use onrush_cache::{FunctionCaches, Purges};
 use onrush_runtime::{Artifact, CallPriority, CodePeers, CompiledFile, Inspection, PrepareError, Prepared, Runtime};
 use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;
@@ -27,6 +27,7 @@ use crate::{
     Config,
     aot_compiler::AotCompiler,
     background::run_in_background,
+    cache_api::ProgramCaches,
     cgi::LinkedProgram,
     code_cache::{CodeCache, LoadedCode},
     dirty_scan::DirtyScan,
@@ -104,7 +105,7 @@ pub struct WasmRuntime {
     p3_linker: Linker<Host>,
     module_linker: wasmtime::Linker<Host>,
     egress_client: Arc<EgressClient>,
-    caches: Arc<FunctionCaches>,
+    caches: OnceLock<Arc<FunctionCaches>>,
     cluster_state: OnceLock<ClusterState>,
     guest_handles: GuestHandles,
     pub(crate) memory_budget: Arc<LinearMemoryBudget>,
@@ -165,7 +166,7 @@ impl WasmRuntime {
             p3_linker,
             module_linker,
             egress_client,
-            caches: FunctionCaches::new(),
+            caches: OnceLock::new(),
             cluster_state: OnceLock::new(),
             guest_handles,
             memory_budget,
@@ -175,8 +176,21 @@ impl WasmRuntime {
         }))
     }
 
-    /// Gives access to the cluster's state to all versions that are prepared from now on.
+    /// Connects the caches of functions to the node's purges. Call it first, or a purge stays in this runtime.
+    pub fn use_purges(&self, purges: Arc<Purges>) {
+        self.caches.set(FunctionCaches::new(purges)).unwrap_or_else(|_| debug!("the caches are already in use"));
+    }
+
+    fn caches(&self) -> &Arc<FunctionCaches> {
+        self.caches.get_or_init(|| FunctionCaches::new(Purges::new()))
+    }
+
+    /// Gives access to the cluster's state to all versions that are prepared from now on. The programs that share the
+    /// state get their caches from this runtime.
     pub fn use_state(&self, state: ClusterState) {
+        let caches =
+            ProgramCaches { caches: Arc::clone(self.caches()), egress_client: Arc::clone(&self.egress_client) };
+        state.platform.connect_caches(Arc::new(caches));
         self.cluster_state.set(state).unwrap_or_else(|_| debug!("the cluster's state is already set"));
     }
 
@@ -262,7 +276,7 @@ impl WasmRuntime {
             self.config.clone(),
             self.memory_budget.clone(),
             &self.egress_client,
-            &self.caches,
+            self.caches(),
             self.cluster_state.get(),
         );
         if let LinkedGuest::Snapshot(snapshot) = &*linked {

@@ -42,5 +42,6 @@ mod reply_length; // holds replies to their content-length
 pub use self::{
     config::{Config, LogConfig},
     logs::LogDirectory,
+    version_cache::PictureComponent,
     worker::{RunError, Worker, WorkerParts},
 };

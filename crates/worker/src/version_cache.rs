@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -16,10 +16,12 @@ use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+pub use self::built_in::PictureComponent;
 pub(crate) use self::cached_version::CachedVersion;
 use self::eviction::EvictedVersions;
 use crate::{config::Config, logs::LogRing, metrics::WorkerMetrics, secrets::SecretSource};
 
+mod built_in; // the picture component
 mod cached_version; // one version, and how far its preparation is
 mod eviction; // which versions go, and when their memory is freed
 mod prepare; // artifact, secrets, runtime
@@ -49,6 +51,7 @@ struct FunctionVersions {
 pub(crate) struct VersionCache {
     pub(crate) config: Config,
     resources: PrepareResources,
+    pub(crate) picture_component: OnceLock<PictureComponent>,
     table: RwLock<VersionTable>,
     /// For each of the runtimes, limits how many versions are prepared at the same time. Separate limits, because
     /// scripts that wait for their engine would hold up programs.
@@ -90,6 +93,7 @@ impl VersionCache {
             parallel: resources.runtimes.iter().map(|_| Semaphore::new(config.prepare_parallel.max(1))).collect(),
             config,
             resources,
+            picture_component: OnceLock::new(),
             table: RwLock::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -124,12 +128,17 @@ impl VersionCache {
         if let Some(version) = self.get(&definition.function, definition.number) {
             return version;
         }
+        let new = CachedVersion::new(Arc::clone(definition), catalog.secrets_changed(definition));
+        new.update_cap(function);
+        self.insert(new)
+    }
+
+    /// Returns the version that another call has inserted meanwhile, if there is one.
+    fn insert(&self, new: Arc<CachedVersion>) -> Arc<CachedVersion> {
         let mut table = self.table.write();
-        let versions = &mut table.entry(definition.function.clone()).or_default().versions;
-        let known = versions.iter().find(|version| version.definition.number == definition.number);
+        let versions = &mut table.entry(new.definition.function.clone()).or_default().versions;
+        let known = versions.iter().find(|version| version.definition.number == new.definition.number);
         let version = known.cloned().unwrap_or_else(|| {
-            let new = CachedVersion::new(Arc::clone(definition), catalog.secrets_changed(definition));
-            new.update_cap(function);
             self.mark_used(&new);
             versions.push(Arc::clone(&new));
             new
@@ -159,6 +168,7 @@ impl VersionCache {
         let must_be_idempotent = requested.definition.spec.idempotent;
         let earlier = function.versions.iter().filter(|version| {
             version.definition.number < number
+                && !version.is_built_in()
                 && version.prepared().is_some()
                 && (version.definition.spec.idempotent || !must_be_idempotent)
         });
@@ -204,7 +214,10 @@ impl VersionCache {
     pub(crate) fn apply_catalog(&self, catalog: &Catalog) -> bool {
         let mut cap_changed = false;
         self.table.write().retain(|name, cached| {
-            let Some(function) = catalog.functions.get(name) else { return false };
+            let Some(function) = catalog.functions.get(name) else {
+                cached.versions.retain(|version| version.is_built_in());
+                return !cached.versions.is_empty();
+            };
             cached.versions.retain(|version| {
                 function.versions.contains_key(&version.definition.number)
                     && version.secrets_changed == catalog.secrets_changed(&version.definition)

@@ -14,7 +14,7 @@ use onrush_runtime::{Prepared, Runtime};
 use onrush_seams::WallClock;
 use onrush_stats::{CallStats, StartFailure, WorkerLoad};
 use onrush_trust::Vault;
-use onrush_types::{ClusterView, Code, FunctionName, NodeId, Origin, VersionNumber};
+use onrush_types::{ClusterView, Code, FunctionName, LogStream, NodeId, Origin, VersionNumber};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
@@ -31,7 +31,7 @@ use crate::{
     reply_length::check_reply_length,
     secrets::SecretSource,
     ticket::Ticket,
-    version_cache::{CachedVersion, PrepareResources, VersionCache},
+    version_cache::{CachedVersion, PictureComponent, PrepareResources, VersionCache},
     version_fallback::ReadyVersion,
 };
 
@@ -113,6 +113,11 @@ impl Worker {
         };
         worker.refresh_nodes();
         Arc::new(worker)
+    }
+
+    /// Prepares this component with each version that has `pictures`. Only the first call has an effect.
+    pub fn use_picture_component(&self, component: PictureComponent) {
+        self.versions.picture_component.get_or_init(|| component);
     }
 
     /// Refuses new calls from now on; calls in flight go on.
@@ -201,6 +206,11 @@ impl Worker {
     /// The log lines of a function on this node.
     pub fn logs(&self, query: &LogQuery) -> LogLineStream {
         self.logs.stream(query)
+    }
+
+    /// Adds a line of the platform to the log of a function on this node.
+    pub fn log_line(&self, target: &CallTarget, text: &str) {
+        self.logs.guest_log(target.function.clone(), target.version).line(None, LogStream::Platform, text);
     }
 
     /// Serves a call within its deadline, and counts it.
@@ -326,7 +336,8 @@ impl Worker {
             return None;
         }
         let cached = self.versions.get(&target.function, target.version);
-        cached.or_else(|| self.version_in_catalog(&target.function, target.version))
+        let version = cached.or_else(|| self.version_in_catalog(&target.function, target.version));
+        version.or_else(|| self.versions.find_built_in(&target.function, target.version))
     }
 
     /// Adds the version to the cache, if the catalog contains it.

@@ -1,4 +1,7 @@
-"""Makes the files that the unit tests read. Needs cjpeg, avifenc, and the packages pillow and pillow-heif."""
+"""Makes the files that the unit tests read, also the JPEG files of the shared code.
+
+Needs cjpeg, avifenc, and the packages pillow and pillow-heif.
+"""
 
 import io
 import subprocess
@@ -10,6 +13,7 @@ import pillow_heif
 from PIL import ExifTags, Image, ImageCms
 
 HERE = Path(__file__).parent
+JPEGS = HERE.parents[2] / "crates/pictures/component/files/samples"
 WIDTH, HEIGHT = 75, 67
 # What a camera stores, so that a viewer that applies the orientation shows the pattern.
 STORED = {
@@ -30,7 +34,7 @@ def write_jpeg(name: str, *options: str) -> None:
     source = io.BytesIO()
     pattern().save(source, "PPM")
     command = ["cjpeg", "-quality", "95", *([] if "-arithmetic" in options else ["-optimize"]), *options]
-    (HERE / name).write_bytes(subprocess.check_output(command, input=source.getvalue()))
+    (JPEGS / name).write_bytes(subprocess.check_output(command, input=source.getvalue()))
 
 
 def write_heif(name: str, picture: Image.Image, **options: Any) -> None:

@@ -1,5 +1,7 @@
 //! Why a request failed.
 
+use onrush_picture_files::Error as FileError;
+
 /// An error for the client. Its text is the `message` of the reply.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -71,6 +73,18 @@ impl Error {
     /// Wraps an error that valid input cannot cause.
     pub fn internal(cause: impl ToString) -> Self {
         Self::Internal(cause.to_string())
+    }
+}
+
+impl From<FileError> for Error {
+    fn from(error: FileError) -> Self {
+        match error {
+            FileError::NotAPicture => Self::NotAPicture,
+            FileError::Unsupported(what) => Self::Unsupported(what),
+            FileError::Damaged(cause) => Self::Damaged(cause),
+            FileError::TooLarge(message) => Self::TooLarge(message),
+            FileError::Internal(cause) => Self::Internal(cause),
+        }
     }
 }
 

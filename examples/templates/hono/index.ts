@@ -1,7 +1,7 @@
 import { Hono } from "hono";
 
 // What onrush.toml lists, in upper case.
-interface Env {
+export interface Env {
   VISITS: KVNamespace;
 }
 

@@ -1,5 +1,5 @@
 // What onrush.toml lists, in upper case.
-interface Env {
+export interface Env {
   VISITS: KVNamespace;
 }
 

@@ -24,6 +24,15 @@ interface ExportedHandler<Env = unknown, Body = unknown> {
 interface ExecutionContext {
   /** Keeps the call running until the promise settles or the `timeout` ends, even if its client has left. */
   waitUntil(promise: Promise<unknown>): void;
+  readonly cache: {
+    /** Drops the namespace's cached responses that match any item. Unconfirmed nodes catch up later. */
+    purge(selection: {
+      urls?: (string | URL)[];
+      prefixes?: (string | URL)[];
+      tags?: string[];
+      functions?: string[];
+    }): Promise<{ confirmed: string[]; unconfirmed: string[] }>;
+  };
   /** Has no effect. */
   passThroughOnException(): void;
   /** Always empty. */
@@ -301,6 +310,8 @@ interface R2SignOptions {
   contentType?: string;
   /** For `PUT`: seconds after which the object is deleted. */
   expirationTtl?: number;
+  /** For `PUT`: the URL permits only one upload. */
+  once?: boolean;
 }
 
 // Functions
@@ -408,6 +419,69 @@ interface DatabaseError extends OnrushError {
   readonly table?: string;
   readonly column?: string;
   readonly constraint?: string;
+}
+
+// Pictures
+
+/** `env.IMAGES` of a function with `pictures`. Failures throw an `OnrushError`, such as `not_a_picture`. */
+interface ImagesBinding {
+  input(source: ImageSource): ImageTransformer;
+  info(source: ImageSource): Promise<ImageInfo>;
+  /** Escapes its values. Other such templates and lists of them nest, and pictures become `data:` URLs. */
+  svg(strings: TemplateStringsArray, ...values: SvgValue[]): SvgMarkup;
+}
+
+type ImageSource = ReadableStream | Blob | ArrayBuffer | ArrayBufferView | SvgMarkup | string;
+
+type SvgValue = ImageSource | ImageTransformer | number | false | null | undefined | readonly SvgValue[];
+
+/** Width and height are those of the upright picture. */
+interface ImageInfo {
+  format: string;
+  fileSize: number;
+  width: number;
+  height: number;
+  frames: number;
+}
+
+interface SvgMarkup {
+  text(): Promise<string>;
+}
+
+interface ImageTransformer {
+  transform(transform: ImageTransform): ImageTransformer;
+  output(options: ImageOutputOptions): Promise<ImageTransformationResult>;
+}
+
+interface ImageTransform {
+  width?: number;
+  height?: number;
+  /** `scale-down`, the default, and `crop` never enlarge. */
+  fit?: "scale-down" | "contain" | "cover" | "crop" | "pad" | "squeeze";
+  /** What a crop keeps. `x` and `y` are from 0 to 1. */
+  gravity?: "auto" | "center" | "left" | "right" | "top" | "bottom" | { x?: number; y?: number };
+  rotate?: 0 | 90 | 180 | 270;
+  flip?: "h" | "v" | "hv";
+  trim?: { top?: number; right?: number; bottom?: number; left?: number };
+  /** A CSS colour, for padding and beneath transparent pixels. */
+  background?: string;
+  blur?: number;
+}
+
+interface ImageOutputOptions {
+  /** AVIF is answered with WebP. */
+  format: "image/jpeg" | "image/png" | "image/webp" | "image/gif" | "image/avif";
+  quality?: number;
+  background?: string;
+  /** With false, an animation gives its first frame. */
+  anim?: boolean;
+}
+
+/** Its content can be read once. */
+interface ImageTransformationResult {
+  response(): Response;
+  image(): ReadableStream<Uint8Array>;
+  contentType(): string;
 }
 
 // Workflows

@@ -272,17 +272,17 @@ pub(crate) async fn a_worker_deploys_from_its_wrangler_file(cluster: &Cluster) {
     assert!(run("init").await.stderr.contains("AI (ai)"));
     assert!(run(&format!("up --env live --api {api}")).await.success().contains("is unchanged"));
     a_service_worker_gets_the_secrets_that_it_names(cluster).await;
-    a_service_gets_the_host_that_its_caller_asks_for(cluster).await;
+    a_service_gets_the_host_that_its_caller_asks_for(cluster, "snapshot").await;
 }
 
-async fn a_service_gets_the_host_that_its_caller_asks_for(cluster: &Cluster) {
+pub(crate) async fn a_service_gets_the_host_that_its_caller_asks_for(cluster: &Cluster, engine: &str) {
     let project = tempfile::tempdir().unwrap();
     let code = "export default (request, env) => request.url.endsWith('?ask')
         ? env.SELF.fetch('https://tenant.example:8443/a?b', request)
         : new Response(request.url);";
     let wrangler = "name = 'hosts'\nmain = 'index.js'\nservices = [{ binding = 'SELF', service = 'hosts' }]";
     fs::write(project.path().join("index.js"), code).unwrap();
-    fs::write(project.path().join("wrangler.toml"), wrangler).unwrap();
+    fs::write(project.path().join("wrangler.toml"), format!("{wrangler}\nengine = '{engine}'")).unwrap();
     run_in(project.path(), &format!("up --api {}", cluster.members[0].api())).await.success();
 
     let gateway = cluster.members[0].gateway();

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, wait};
+use onrush_tests::{Cluster, cluster::TIMEOUT, deno, wait};
 use serde_json::{Value, json};
 
 use super::{EXE, up};
@@ -13,27 +13,43 @@ const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/program
 #[tokio::test(flavor = "multi_thread")]
 async fn a_javascript_function_uses_its_bindings() {
     let cluster = Cluster::start(EXE, 1).await;
-    let secret = cluster.root().join("secret");
-    fs::write(&secret, "hidden").unwrap();
-    cluster.onrush(0, &["secret", "set", "api-key", &format!("@{}", secret.display())]).await.success();
-    cluster.onrush(0, &["up", "-f", &format!("{PROGRAMS}/onrush.toml")]).await.success();
-
-    assert_eq!(fetch_text(&cluster, "/function/web/variables").await, "hello hidden hidden");
-    for suite in ["keys", "objects", "calls", "files"] {
-        assert!(fetch_text(&cluster, &format!("/function/web/{suite}")).await.ends_with(" 0 failed"));
-    }
-    a_file_that_is_passed_on_stays_compressed(&cluster).await;
-    other_clients_read_what_it_stored(&cluster).await;
-    wait_until_outlasts_the_response(&cluster).await;
-    only_a_schedule_reaches_scheduled(&cluster).await;
-    a_clash_of_names_refuses_the_deploy(&cluster).await;
+    use_bindings(&cluster, "snapshot").await;
     super::environments::a_worker_deploys_from_its_wrangler_file(&cluster).await;
     super::environments::a_preview_inherits_no_dead_letter_and_no_event(&cluster).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_on_v8_has_the_same_bindings() {
+    let Some(_) = deno::find() else { return };
+    let cluster = Cluster::start_with(EXE, 1, "process-isolation = 'none'\n").await;
+    use_bindings(&cluster, "v8").await;
+    super::environments::a_service_gets_the_host_that_its_caller_asks_for(&cluster, "v8").await;
+}
+
+async fn use_bindings(cluster: &Cluster, engine: &str) {
+    let secret = cluster.root().join("secret");
+    fs::write(&secret, "hidden").unwrap();
+    cluster.onrush(0, &["secret", "set", "api-key", &format!("@{}", secret.display())]).await.success();
+    let mut manifest = fs::read_to_string(format!("{PROGRAMS}/onrush.toml")).unwrap();
+    for key in ["source", "assets"] {
+        manifest = manifest.replace(&format!("{key} = \""), &format!("{key} = \"{PROGRAMS}/"));
+    }
+    up(cluster, &format!("{manifest}\n[defaults]\nengine = '{engine}'"), &[]).await.success();
+
+    assert_eq!(fetch_text(cluster, "/function/web/variables").await, "hello hidden hidden");
+    for suite in ["keys", "objects", "calls", "files"] {
+        assert!(fetch_text(cluster, &format!("/function/web/{suite}")).await.ends_with(" 0 failed"));
+    }
+    a_file_that_is_passed_on_stays_compressed(cluster).await;
+    other_clients_read_what_it_stored(cluster).await;
+    wait_until_outlasts_the_response(cluster).await;
+    only_a_schedule_reaches_scheduled(cluster).await;
+    a_clash_of_names_refuses_the_deploy(cluster, engine).await;
+}
+
 async fn a_file_that_is_passed_on_stays_compressed(cluster: &Cluster) {
     let url = format!("{}/function/web/page", cluster.members[0].gateway());
-    let response = cluster.http.get(url).header("accept-encoding", "br, gzip").send().await.unwrap();
+    let response = cluster.http.get(url).header("accept-encoding", "zstd, gzip").send().await.unwrap();
     assert_eq!(response.headers()["content-encoding"], "gzip");
     assert!(response.bytes().await.unwrap().starts_with(b"\x1f\x8b"));
 }
@@ -79,13 +95,15 @@ async fn only_a_schedule_reaches_scheduled(cluster: &Cluster) {
     assert_eq!(result.headers()["x-onrush-call-state"], "dead", "noRetry() had no effect");
 }
 
-async fn a_clash_of_names_refuses_the_deploy(cluster: &Cluster) {
+async fn a_clash_of_names_refuses_the_deploy(cluster: &Cluster, engine: &str) {
     let clashes = [
         ("stores = ['a', 'a-bucket']", "env.A_BUCKET would be both the objects of the store a and the keys of"),
         ("calls = ['peer']\nenvironment = { PEER = '1' }", "env.PEER would be both the function peer and a variable"),
     ];
     for (lists, message) in clashes {
-        let refused = up(cluster, &format!("[function.clash]\nsource = '{PROGRAMS}/peer.js'\n{lists}"), &[]).await;
+        let refused =
+            up(cluster, &format!("[function.clash]\nengine = '{engine}'\nsource = '{PROGRAMS}/peer.js'\n{lists}"), &[])
+                .await;
         assert!(refused.code == 1 && refused.stderr.contains(message), "{refused:?}");
     }
 }

@@ -112,7 +112,7 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
     const put = (/** @type {unknown} */ options) => bucket.put("refused", "", invalid(options));
     await fails(() => put({ customMetadata: { a: "x".repeat(2048) } }), "invalid custom-metadata");
     await fails(() => put({ httpMetadata: { cacheExpiry: new Date() } }), "does not support the option cacheExpiry");
-    await fails(() => put({ httpMetadata: new Headers({ "content-language": "de" }) }), "content-language");
+    await fails(() => put({ httpMetadata: { contentLanguage: "de" } }), "contentLanguage");
     await fails(() => put({ onlyIf: { uploadedAfter: new Date() } }), "does not support uploadedAfter");
     await fails(() => put({ onlyIf: { uploadedBefore: new Date(Number.NaN) } }), "invalid uploadedBefore");
     await fails(() => put({ storageClass: "InfrequentAccess" }), "does not support the storageClass");
@@ -160,6 +160,11 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
     equal([(await bucket.list({ prefix: ".multipart/" })).objects, (await bucket.head("joined"))?.size], [[], 3]);
   },
 
+  async "the headers of a client do not make an upload fail"() {
+    const httpMetadata = new Headers({ "content-type": "text/css", "content-language": "de", expires: "0" });
+    equal((await bucket.put("from-client", "a", { httpMetadata }))?.httpMetadata.contentType, "text/css");
+  },
+
   async "a file name need not be Latin-1"() {
     for (const contentDisposition of ['attachment; filename="請求書.pdf"', 'attachment; filename="é.pdf"']) {
       await bucket.put("named", "a", { httpMetadata: { contentDisposition } });
@@ -172,7 +177,9 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
     const large = await bucket.get("unread/large");
     const objects = await Promise.all(Array.from({ length: 350 }, () => bucket.get("unread/small")));
     equal(new Set(await Promise.all(objects.map((object) => object?.text()))), ["abc"]);
-    await fails(() => large?.text(), "open and unread");
+    // Only the snapshot engine has so few handles.
+    if ("Deno" in globalThis) equal((await large?.text())?.length, 100_000);
+    else await fails(() => large?.text(), "open and unread");
 
     // Each upload waits for its turn while its source is open. The condition saves the writes.
     const copy = async () => {

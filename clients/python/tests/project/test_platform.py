@@ -2,6 +2,8 @@
 
 import os
 import unittest
+import urllib.error
+import urllib.request
 import uuid
 from unittest import mock
 
@@ -21,6 +23,22 @@ class Channels(unittest.TestCase):
         channel = f"live/{uuid.uuid4()}/a b?"
         self.assertTrue(platform.publish(channel, {"home": 2}).endswith("-1"))
         self.assertTrue(platform.publish(channel, "2:1", latest=True).endswith("-2"))
+
+
+class Caches(unittest.TestCase):
+    @unittest.skipUnless(IS_IN_FUNCTION, "only functions have a cache")
+    def test_a_purge_drops_what_the_program_has_stored(self) -> None:
+        entry = f"{os.environ['ONRUSH_STATE_URL']}/cache?url=https://example.com/{uuid.uuid4()}"
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        opener.open(urllib.request.Request(entry, b"kept", {"cache-tag": "photo-7"}, method="PUT")).close()
+        with opener.open(entry) as stored:
+            self.assertEqual(stored.read(), b"kept")
+
+        self.assertEqual(platform.purge(tags=["photo-7"]).unconfirmed, [])
+        with self.assertRaises(urllib.error.HTTPError) as miss:
+            opener.open(entry)
+        miss.exception.close()
+        self.assertEqual(miss.exception.code, 504)
 
 
 class Stores(unittest.TestCase):
@@ -101,5 +119,6 @@ class Access(unittest.TestCase):
         self.assertRaises(expected, platform.objects("other").get, "key")
 
     def test_a_missing_url_says_what_to_do(self) -> None:
-        with mock.patch.dict(os.environ, clear=True), self.assertRaisesRegex(ValueError, "`stores`.*onrush dev"):
+        advice = "outside of a function.*onrush dev"
+        with mock.patch.dict(os.environ, clear=True), self.assertRaisesRegex(ValueError, advice):
             onrush.Platform()

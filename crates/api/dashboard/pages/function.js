@@ -6,7 +6,7 @@ import { dayChart, readDay, tiles } from "../chart.js";
 import { h } from "../dom.js";
 import { bytes, fullName, parseName, shortName, time } from "../format.js";
 import { numbersOfFunction } from "../live.js";
-import { usageCard } from "../usage.js";
+import { engineAdvice, usageCard } from "../usage.js";
 import { deployVersion, specOf } from "../versions.js";
 import { badge, buttonLink, card, facts, field, heading, hint, loaded, table, textInput } from "../widgets.js";
 import { appCard, origin, readApp } from "./apps.js";
@@ -14,10 +14,15 @@ import { channelCard } from "./overview.js";
 import { addressList } from "./routes.js";
 import { triggerList } from "./triggers.js";
 
+/** The built-in component, which runs as a function of each namespace. */
+const PICTURES = "onrush-pictures";
+
 /** @param {PageContext} context */
 export function functionPage({ argument, signal }) {
   const name = fullName(parseName(argument));
   const short = shortName(name);
+  if (name.startsWith(`${PICTURES}.`))
+    return [heading(short), hint("It makes the pictures of this namespace's functions."), usageCard(name)];
   const describe = () => Promise.all([get(pathOf(name), signal), readApp(name, signal)]);
   const remove = async () => {
     await change("DELETE", pathOf(name));
@@ -44,6 +49,8 @@ export function functionPage({ argument, signal }) {
     channelCard(name),
     loaded(signal, describe, ([described, app]) => [
       described.start_failures && card("Nodes that cannot start it", startFailures(described.start_failures)),
+      engineAdvice(name, described),
+      described.pictures && usageCard(`${PICTURES}.${described.namespace}`, "Pictures of the namespace"),
       app && appCard(app),
       card("Versions", versions(described, app)),
       card("Settings", settings(described)),
@@ -108,10 +115,17 @@ const startFailures = (failures) => [
 const describeLimits = ({ rate, concurrency } = {}) =>
   [rate, concurrency && `${concurrency} at a time`].filter(Boolean).join(", ") || "no limit";
 
+/** @param {NonNullable<Version["pictures"]>} lists */
+const describePictures = (lists) =>
+  Object.entries(lists)
+    .map(([name, values]) => `${name}: ${values.join(", ")}`)
+    .join("; ") || "yes";
+
 /** Of the environment only the names, because a dashboard is often on a shared screen. @param {Version} version */
 const settings = (version) => [
   facts({
     Runtime: version.runtime,
+    Engine: version.runtime === "js" && (version.engine ?? "snapshot"),
     ...(version.image && { Image: `${version.image.reference} (${version.image.layers.length} layers)` }),
     Timeout: version.timeout,
     Memory: version.memory,
@@ -124,6 +138,7 @@ const settings = (version) => [
     Egress: version.egress.join(", "),
     Stores: version.stores.join(", "),
     Databases: version.databases?.join(", "),
+    Pictures: version.pictures && describePictures(version.pictures),
     "May call": version.calls?.join(", "),
     "May start": version.workflows?.join(", "),
   }),

@@ -1,9 +1,10 @@
 // The addresses of functions, the certificates of hosts, and the grants of hosts and streams.
 
-import { get, getChosen, token } from "../api.js";
+import { form } from "../actions.js";
+import { change, get, getChosen, token } from "../api.js";
 import { h } from "../dom.js";
 import { chosenNamespace, fullName, functionOf, isChosen, time } from "../format.js";
-import { badge, below, card, functionLink, heading, loaded, table } from "../widgets.js";
+import { badge, below, card, field, functionLink, heading, loaded, table, textInput } from "../widgets.js";
 import { requestCards } from "./requests.js";
 
 /** As in the alert `OnrushDomainCertificateExpires`. */
@@ -18,6 +19,7 @@ export function routesPage(context) {
     heading("Routes"),
     requestCards(context),
     card("Addresses", addressList(signal)),
+    card("Purge the cache", purgeForm()),
     card(
       "Certificates",
       loaded(signal, () => readCertificates(signal), certificateTable, 10_000),
@@ -25,6 +27,24 @@ export function routesPage(context) {
     loaded(signal, () => getChosen("hosts", signal), grants),
     loaded(signal, () => getChosen("streams", signal), streamGrants),
   ];
+}
+
+function purgeForm() {
+  const kinds = Object.entries({ urls: "URL", prefixes: "Prefix", tags: "Tag", functions: "Function" });
+  const kind = h(
+    "select",
+    {},
+    kinds.map(([value, label]) => h("option", { value }, label)),
+  );
+  const item = textInput({ required: true });
+  const namespace = textInput({ required: true, value: chosenNamespace() || "default" });
+  const purge = async () => {
+    const target = `cache/purge?namespace=${encodeURIComponent(namespace.value.trim())}`;
+    const { unconfirmed } = await change("POST", target, { [kind.value]: [item.value.trim()] });
+    if (unconfirmed.length === 0) return "Purged on all nodes.";
+    return `Purged, except on ${unconfirmed.join(", ")}. These nodes catch up when they are in contact again.`;
+  };
+  return form("Purge", purge, field("Purge by", kind), field("Value", item), field("In namespace", namespace));
 }
 
 /** Those of the chosen namespace. A valid one can be `expiring`. @param {AbortSignal} signal */

@@ -101,6 +101,8 @@ operations! {
     QueryDatabase => InNamespace(Deploy),
     /// Publish to a channel.
     PublishEvent => InNamespace(Deploy),
+    /// Purge cached responses.
+    PurgeCache => InNamespace(Deploy),
     /// Pause and resume a queue; redrive and purge dead letters.
     ChangeQueue => InNamespace(Deploy),
     /// Read the keys that sign callbacks.

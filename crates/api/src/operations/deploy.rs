@@ -163,7 +163,7 @@ impl Api {
 
     /// Refuses a version that this node cannot check, or that workers would refuse to run.
     pub(super) fn check_runtime(&self, spec: &FunctionSpec) -> Result<(), ApiError> {
-        self.check_isolation(spec.runtime)?;
+        self.check_isolation(spec)?;
         self.runtime(spec.runtime).map(drop)
     }
 
@@ -218,6 +218,7 @@ impl Api {
             if let Some(archive) = deploy.spec.assets {
                 self.parts.assets.check(archive).await?;
             }
+            self.check_pictures(deploy).await?;
             Ok::<_, ApiError>((path, open_further_artifacts(&*self.parts.artifacts, &deploy.spec).await?))
         };
         let (path, files) =
@@ -228,7 +229,7 @@ impl Api {
         report_preparation(progress, &deploy.spec, world);
         let catalog = self.catalog(false).await?;
         let newest = catalog.functions.get(&deploy.name).map_or(VersionNumber(0), |function| function.latest.number);
-        let is_started = deploy.spec.runtime == RuntimeKind::Process && self.is_worker();
+        let is_started = deploy.spec.has_processes() && self.is_worker();
         let secrets = || open_function_secrets(&self.parts.vault, &catalog, &deploy.name, &deploy.spec);
         let secrets =
             if is_started { secrets().map_err(|why| ApiError::new(Code::Unavailable, why))? } else { Vec::new() };
@@ -258,6 +259,12 @@ impl Api {
         Ok(())
     }
 
+    async fn check_pictures(&self, deploy: &DeployRequest) -> Result<(), ApiError> {
+        let Some(pictures) = &self.parts.pictures else { return Ok(()) };
+        let checked = pictures.check(&deploy.name, &deploy.spec).await;
+        checked.map_err(|error| ApiError::new(error.code, error.to_string()))
+    }
+
     /// Whether functions run on this node.
     pub(super) fn is_worker(&self) -> bool {
         let status = self.parts.control.status();
@@ -279,11 +286,12 @@ impl Api {
     }
 
     /// Refuses programs if a worker cannot isolate them from its host, because it would refuse their calls.
-    fn check_isolation(&self, kind: RuntimeKind) -> Result<(), ApiError> {
-        let nodes = match kind {
-            RuntimeKind::Wasm | RuntimeKind::Js | RuntimeKind::Static => return Ok(()),
-            RuntimeKind::Process => self.parts.control.status().nodes,
-        };
+    fn check_isolation(&self, spec: &FunctionSpec) -> Result<(), ApiError> {
+        if !spec.has_processes() {
+            return Ok(());
+        }
+        let setting = if spec.engine.is_snapshot() { "runtime: \"process\"" } else { "engine: \"v8\"" };
+        let nodes = self.parts.control.status().nodes;
         let mut lacking = BTreeMap::<IsolationLayer, Vec<&str>>::new();
         for node in nodes.iter().filter(|node| node.alive && node.roles.worker) {
             for layer in &node.lacks {
@@ -299,7 +307,7 @@ impl Api {
         });
         let each: Vec<_> = each.collect();
         Err(ApiError::bad_request(format!(
-            "runtime: \"process\" needs isolation; {}. If the code is your own, start every node with \
+            "{setting} needs isolation; {}. If the code is your own, start every node with \
              --process-isolation available, which does without what is missing, or --process-isolation none",
             each.join("; ")
         )))
@@ -384,6 +392,7 @@ fn report_preparation(progress: &Progress, spec: &FunctionSpec, world: String) {
     match spec.runtime {
         RuntimeKind::Wasm => progress.report("compiling", world),
         RuntimeKind::Static => {}
+        RuntimeKind::Js if spec.has_processes() => progress.report("installing", "the engine v8, if the node lacks it"),
         RuntimeKind::Js => progress.report("evaluating", "the top level, for the snapshot"),
         RuntimeKind::Process => progress.report("unpacking", if spec.is_image() { "the image" } else { "the package" }),
     }

@@ -9,7 +9,7 @@ use std::{
 use futures::{Stream, stream};
 use onrush_catalog::{Function, NodeStatus};
 use onrush_stats::{CallActivity, DrainEstimate, FunctionUsage, NodeReport, ReportSource, wanted_workers};
-use onrush_types::{FunctionName, NodeId, RuntimeKind};
+use onrush_types::{FunctionName, NodeId};
 use tokio::{
     sync::{Mutex, OwnedSemaphorePermit},
     time::{Instant, Interval, MissedTickBehavior, interval, sleep_until},
@@ -126,7 +126,7 @@ impl Api {
     /// The nodes on which the newest version of a program cannot start. Other functions are described without asking
     /// the nodes.
     pub(crate) async fn start_failures_of(&self, function: &Function) -> Vec<NotReady> {
-        if function.latest.spec.runtime != RuntimeKind::Process {
+        if !function.latest.spec.has_processes() {
             return Vec::new();
         }
         let now = Instant::now();
@@ -206,8 +206,8 @@ impl StatsReader {
         let loads = reports.values().flat_map(|report| &report.worker).flat_map(|worker| &worker.functions);
         for load in loads.filter(|load| self.access.includes(&load.name.namespace)) {
             usages.entry(&load.name).or_default().add(&load.usage);
-            // Calls are counted when they end, and none may have yet.
-            if load.usage.running > 0 {
+            // Calls are counted when they end, and none may have yet. Those of the picture component never are.
+            if load.usage.running > 0 || load.name.name.as_str() == onrush_pictures::COMPONENT_NAME {
                 functions.entry(&load.name).or_default();
             }
         }

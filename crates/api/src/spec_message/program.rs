@@ -29,6 +29,9 @@ pub(super) fn image_to_wire(image: &ImageRef) -> v1::Image {
 
 /// Refuses values that the settings cannot hold.
 pub(super) fn check_settings(wire: &v1::FunctionSpec) -> Result<(), ApiError> {
+    if !wire.engine.is_empty() {
+        wire.engine.parse::<onrush_types::ScriptEngine>().map_err(ApiError::bad_request)?;
+    }
     if u16::try_from(wire.port).is_err() {
         return Err(ApiError::bad_request("port: must be between 1 and 65535"));
     }

@@ -25,7 +25,9 @@ use crate::{
 pub(super) enum Collected {
     Complete(Bytes),
     Partial(PartialBody),
-    /// Larger than the route shares, or with trailers. The body is as it was before.
+    /// Larger than the route shares. The body is as it was before.
+    TooLarge(Body),
+    /// With trailers. The body is as it was before.
     NotShareable(Body),
     /// Too large for the memory that is available now. The body is as it was before.
     OverBudget(Body),
@@ -43,10 +45,10 @@ pub(super) struct PartialBody {
 /// Receives as much as is available at once, up to `max_bytes`.
 pub(super) async fn collect_available(body: Body, max_bytes: u64, memory: &Arc<MemoryBudget>) -> Collected {
     if let Some(bytes) = body.as_whole() {
-        return if bytes.len() as u64 > max_bytes { Collected::NotShareable(body) } else { Collected::Complete(bytes) };
+        return if bytes.len() as u64 > max_bytes { Collected::TooLarge(body) } else { Collected::Complete(bytes) };
     }
     if body.size_hint().lower() > max_bytes {
-        return Collected::NotShareable(body);
+        return Collected::TooLarge(body);
     }
     let Some(reservation) = memory.try_reserve(0) else { return Collected::OverBudget(body) };
     let mut part = PartialBody { chunks: Vec::new(), received: 0, reservation, rest: body };
@@ -73,7 +75,7 @@ impl PartialBody {
                         self.received += length;
                         self.chunks.push(chunk);
                         if self.received > max_bytes {
-                            return Collected::NotShareable(self.restore(None));
+                            return Collected::TooLarge(self.restore(None));
                         }
                         if !self.reservation.try_grow(length) {
                             return Collected::OverBudget(self.restore(None));
@@ -123,6 +125,11 @@ fn concat(chunks: Vec<Bytes>) -> Bytes {
     if let [only] = chunks.as_slice() {
         return only.clone();
     }
+    copy_chunks(chunks)
+}
+
+/// Copies the chunks into a buffer of exactly their size.
+fn copy_chunks(chunks: Vec<Bytes>) -> Bytes {
     let mut buffer = BytesMut::with_capacity(chunks.iter().map(Bytes::len).sum());
     for chunk in &chunks {
         buffer.extend_from_slice(chunk);
@@ -132,6 +139,7 @@ fn concat(chunks: Vec<Bytes>) -> Bytes {
 
 /// Why a [`BodyPump`] stopped.
 pub(super) enum PumpOutcome {
+    /// In an allocation of its own.
     Complete(Bytes),
     /// The body is too long, over the memory budget, or has trailers. What is left of it is still unread.
     NotShareable,
@@ -157,7 +165,7 @@ impl BodyPump {
             match frame {
                 None => {
                     self.source = None;
-                    return PumpOutcome::Complete(concat(self.target.finish(None)));
+                    return PumpOutcome::Complete(copy_chunks(self.target.finish(None)));
                 }
                 Some(Err(error)) => {
                     self.fail(error.clone());
@@ -178,6 +186,11 @@ impl BodyPump {
                 },
             }
         }
+    }
+
+    /// The bytes that have been received.
+    pub(super) const fn written(&self) -> u64 {
+        self.written
     }
 
     /// Leaves the rest to the only reader.
@@ -280,12 +293,11 @@ mod tests {
     async fn an_available_body_is_complete_too_large_or_over_budget() {
         assert!(matches!(collect_sent(&["ab", "c"], 3, 3).await, Collected::Complete(bytes) if bytes == "abc"));
         assert!(matches!(collect_sent(&[], 3, 3).await, Collected::Complete(bytes) if bytes.is_empty()));
-        let Collected::NotShareable(body) = collect_sent(&["ab", "cd"], 3, 9).await else { panic!() };
+        let Collected::TooLarge(body) = collect_sent(&["ab", "cd"], 3, 9).await else { panic!() };
         assert_eq!(text(body).await, "abcd");
         let Collected::OverBudget(body) = collect_sent(&["ab", "cd"], 9, 3).await else { panic!() };
         assert_eq!(text(body).await, "abcd");
-        let Collected::NotShareable(body) = collect_available(Body::whole("abcd"), 3, &MemoryBudget::new(9)).await
-        else {
+        let Collected::TooLarge(body) = collect_available(Body::whole("abcd"), 3, &MemoryBudget::new(9)).await else {
             panic!()
         };
         assert_eq!(text(body).await, "abcd");

@@ -4,6 +4,8 @@
 //! - Unknown length: the leader streams it, the others get it when it is complete.
 //! - Too large: the leader gets it alone, the others run on their own.
 //!
+//! A range needs the length. Where that is unknown, a leader with `Range` is treated like the others.
+//!
 //! A slow reader therefore neither delays other calls nor makes memory grow.
 
 use std::sync::Arc;
@@ -21,12 +23,16 @@ use super::{
 };
 use crate::{
     broadcast_body::BroadcastBody,
+    byte_range::{known_length, wants_range},
     cache_status::CacheStatus,
     cacheability::ReplyHead,
     cached_reply::CachedReply,
     flight::FlightState,
     freshness::ReplyLifetime,
+    reply_cache::HitForMiss,
+    shared_invoke::coalescing,
     shared_reply::{ReplyContent, RequestHead, SharedReply, new_response},
+    validity::Validity,
 };
 
 /// A shareable reply whose body is still to be received.
@@ -36,6 +42,14 @@ struct PendingReply {
     variant_key: SharingKey,
     /// Set if the reply is to be stored.
     lifetime: Option<ReplyLifetime>,
+    validity: Validity,
+}
+
+/// A reply that the cache has taken.
+struct StoredReply {
+    cache_status: CacheStatus,
+    /// The cache's copy of the body, unless too much is lent.
+    content: Option<Bytes>,
 }
 
 impl Execution {
@@ -51,15 +65,26 @@ impl Execution {
         let request = &self.call.request.headers;
         let variant_key =
             vary.and_then(|names| self.context.replies.variant_key(self.call.primary_key, names, request));
-        let Some(variant_key) = variant_key else { return self.deliver_to_leader(&head, body, node, true) };
-        let pending = PendingReply { head, node, variant_key, lifetime };
+        let Some(variant_key) = variant_key else {
+            return self.deliver_to_leader(&head, body, node, Some(HitForMiss::Sharing));
+        };
+        // Without `coalesce`, calls share only what the cache would give them a moment later.
+        if lifetime.is_none() && self.call.sharing.coalesce.is_none() {
+            let is_like_next = !self.call.request_control.no_store && !self.is_earlier_version;
+            return self.deliver_to_leader(&head, body, node, is_like_next.then_some(HitForMiss::Waiting));
+        }
+
+        let validity = self.flight.validity().for_reply(&head.headers);
+        let pending = PendingReply { head, node, variant_key, lifetime, validity };
         match collect_available(body, self.call.sharing.largest, &self.context.memory).await {
-            Collected::Complete(bytes) if pending.is_complete(&bytes) => self.deliver_complete(&pending, bytes),
-            Collected::Complete(bytes) => {
-                self.deliver_to_leader(&pending.head, Body::whole(bytes), pending.node, true);
+            Collected::Complete(bytes) if pending.is_complete(&bytes) => self.deliver_complete(&pending, bytes, None),
+            Collected::Complete(bytes) => self.deliver_unshared(pending, Body::whole(bytes)),
+            Collected::TooLarge(body) => {
+                self.context.report_too_large(&self.call);
+                self.deliver_unshared(pending, body);
             }
-            Collected::NotShareable(body) => self.deliver_to_leader(&pending.head, body, pending.node, true),
-            Collected::OverBudget(body) => self.deliver_to_leader(&pending.head, body, pending.node, false),
+            Collected::NotShareable(body) => self.deliver_unshared(pending, body),
+            Collected::OverBudget(body) => self.deliver_to_leader(&pending.head, body, pending.node, None),
             Collected::Failed(error) => self.fail(error.into()),
             Collected::Partial(part) => self.deliver_stream(pending, part).await,
         }
@@ -73,23 +98,27 @@ impl Execution {
         }
     }
 
-    fn deliver_complete(&mut self, pending: &PendingReply, bytes: Bytes) {
-        let cache_status = self.store(pending, &bytes);
+    /// `streamed` is the body that the leader reads already.
+    fn deliver_complete(&mut self, pending: &PendingReply, bytes: Bytes, streamed: Option<&BroadcastBody>) {
+        let stored = self.store(pending, &bytes, streamed);
         // After storing: a call that no longer finds the flight finds the stored reply.
         self.context.flights.remove(&self.flight);
-        let content = ReplyContent::Complete(self.context.memory.charge(bytes));
-        self.publish_reply(pending.to_shared(content, &self.call.request, cache_status));
+        let cache_status = stored.as_ref().map(|stored| stored.cache_status).unwrap_or_default();
+        let content = stored.and_then(|stored| stored.content).unwrap_or_else(|| self.context.memory.charge(bytes));
+        self.publish_reply(pending.to_shared(ReplyContent::Complete(content), &self.call.request, cache_status));
     }
 
     async fn deliver_stream(&mut self, pending: PendingReply, part: PartialBody) {
         let length = pending.head.content_length().or(part.total_length());
         if length.is_some_and(|length| length > self.call.sharing.largest) {
-            return self.deliver_to_leader(&pending.head, part.into_body(), pending.node, true);
+            self.context.report_too_large(&self.call);
+            return self.deliver_unshared(pending, part.into_body());
         }
         let (body, pump) = match part.broadcast(length) {
             Ok(broadcast) => broadcast,
-            Err(body) => return self.deliver_to_leader(&pending.head, body, pending.node, false),
+            Err(body) => return self.deliver_to_leader(&pending.head, body, pending.node, None),
         };
+        self.context.replies.make_room_for_readers();
         match length {
             Some(length) => self.stream_to_all(pending, &body, pump, length).await,
             None => self.stream_to_leader(pending, &body, pump).await,
@@ -117,7 +146,7 @@ impl Execution {
         };
         match outcome {
             PumpOutcome::Complete(bytes) if pending.is_complete(&bytes) => {
-                self.store(&pending, &bytes);
+                self.store(&pending, &bytes, Some(body));
             }
             PumpOutcome::TimedOut => {
                 pump.fail(BodyError::new(Code::DeadlineExceeded, "the reply's body did not end in time"));
@@ -130,27 +159,43 @@ impl Execution {
     }
 
     async fn stream_to_leader(&mut self, pending: PendingReply, body: &Arc<BroadcastBody>, mut pump: BodyPump) {
-        if self.leader.is_some() {
+        if self.leader.is_some() && !self.needs_length(&pending.head) {
             let stream = Body::stream(body.subscribe());
             self.reply_to_leader(own_reply(&pending.head, stream, Arc::clone(&pending.node)));
         }
-        // Waiting calls give a leader no more time than `lock_age`.
-        let coalesce = self.call.sharing.coalesce.as_ref();
-        let lock_end = coalesce.map(|coalesce| Deadline::at(self.flight.started_at() + coalesce.lock_age));
-        let deadline = lock_end.unwrap_or(self.call.deadline).min(self.call.deadline);
-        let outcome = tokio::select! {
+        let largest = self.call.sharing.largest;
+        // Waiting calls give a body no more time than `lock_age`. The cache waits for as long as the call may take.
+        let lock_end = Deadline::after(coalescing(&self.call.sharing).lock_age).min(self.call.deadline);
+        let mut outcome = tokio::select! {
             biased;
-            outcome = pump.run(deadline, self.call.sharing.largest) => outcome,
+            outcome = pump.run(lock_end, largest) => outcome,
             () = self.wait_until_unwanted(&pending, body) => return,
         };
+        if matches!(outcome, PumpOutcome::TimedOut) && pending.lifetime.is_some() {
+            self.release_waiters(Some(HitForMiss::Waiting));
+            self.reply_to_leader(LeaderReply::RunAlone);
+            outcome = pump.run(self.call.deadline, largest).await;
+        }
+
         match outcome {
-            PumpOutcome::Complete(bytes) if pending.is_complete(&bytes) => self.deliver_complete(&pending, bytes),
-            PumpOutcome::Failed(error) => self.publish_failure(&error.into()),
+            PumpOutcome::Complete(bytes) if pending.is_complete(&bytes) => {
+                self.deliver_complete(&pending, bytes, Some(body));
+            }
+            PumpOutcome::Failed(error) => self.fail(error.into()),
             PumpOutcome::Complete(_) | PumpOutcome::NotShareable | PumpOutcome::TimedOut => {
-                self.release_waiters(true);
+                if pump.written() > largest {
+                    self.context.report_too_large(&self.call);
+                }
+                self.release_waiters(Some(HitForMiss::Sharing));
+                self.reply_to_leader(LeaderReply::RunAlone);
                 pump.hand_over();
             }
         }
+    }
+
+    /// Whether the leader wants a range of this reply.
+    fn needs_length(&self, head: &ReplyHead) -> bool {
+        head.status == StatusCode::OK && wants_range(&self.call.request.method, &self.call.request.headers)
     }
 
     /// Waits until no call reads a reply that is not going to be stored either.
@@ -161,29 +206,43 @@ impl Execution {
         wait_until_abandoned(&self.context, &self.flight, Some(body)).await;
     }
 
-    /// Stores a complete reply, if it has a lifetime in the cache.
-    fn store(&self, pending: &PendingReply, bytes: &Bytes) -> CacheStatus {
-        let Some(lifetime) = pending.lifetime else { return CacheStatus::default() };
-        let body = self.context.replies.copy_body(bytes);
-        let uri = self.flight.uri().clone();
-        let reply = CachedReply::new(&pending.head, body, Arc::clone(&pending.node), lifetime, uri);
+    /// Stores a complete reply, if it has a lifetime in the cache. The readers of `streamed` then share its copy.
+    fn store(&self, pending: &PendingReply, bytes: &Bytes, streamed: Option<&BroadcastBody>) -> Option<StoredReply> {
+        let lifetime = pending.lifetime.filter(|_| !pending.validity.is_outdated())?;
+        let replies = &self.context.replies;
+        let body = if streamed.is_some() { replies.keep_body(bytes.clone()) } else { replies.copy_body(bytes) };
+        let content = body.lend(0..body.size());
+        if let (Some(streamed), Some(content)) = (streamed, &content) {
+            streamed.replace_content(content.clone());
+        }
+
+        let node = Arc::clone(&pending.node);
+        let reply = CachedReply::new(&pending.head, body, node, lifetime, pending.validity.clone(), replies.next_id());
         self.context.store(pending.variant_key, Arc::new(reply), self.retention(&pending.head, &lifetime));
-        CacheStatus { stored: true, ttl: Some(lifetime.ttl(lifetime.initial_age)), ..CacheStatus::default() }
+        let ttl = Some(lifetime.ttl(lifetime.initial_age));
+        Some(StoredReply { cache_status: CacheStatus { stored: true, ttl, ..CacheStatus::default() }, content })
+    }
+
+    fn deliver_unshared(&mut self, pending: PendingReply, body: Body) {
+        self.deliver_to_leader(&pending.head, body, pending.node, Some(HitForMiss::Sharing));
     }
 
     /// Gives the reply to the leader only; waiting calls run on their own.
-    fn deliver_to_leader(&mut self, head: &ReplyHead, body: Body, node: Arc<str>, hit_for_miss: bool) {
+    fn deliver_to_leader(&mut self, head: &ReplyHead, body: Body, node: Arc<str>, hit_for_miss: Option<HitForMiss>) {
         self.release_waiters(hit_for_miss);
+        if self.needs_length(head) && known_length(&head.headers, &body).is_none() {
+            return self.reply_to_leader(LeaderReply::RunAlone);
+        }
         self.reply_to_leader(own_reply(head, body, node));
     }
 
     /// Lets the waiting calls run on their own. With `hit_for_miss`, later calls do not wait for each other at all:
     /// the next reply will probably not be shareable either.
-    fn release_waiters(&self, hit_for_miss: bool) {
+    fn release_waiters(&self, hit_for_miss: Option<HitForMiss>) {
         let caching = self.call.sharing.cache.as_ref();
         let period = caching.map_or(self.context.config.pass_for, |caching| caching.hit_for_miss);
-        if hit_for_miss && !period.is_zero() {
-            self.context.replies.mark_hit_for_miss(self.call.variant_key, Instant::now() + period);
+        if let Some(kind) = hit_for_miss.filter(|_| !period.is_zero()) {
+            self.context.replies.mark_hit_for_miss(self.call.variant_key, kind, Instant::now() + period);
         }
         self.context.flights.remove(&self.flight);
         self.flight.publish(FlightState::NotShareable);
@@ -204,6 +263,8 @@ impl PendingReply {
             request: Arc::clone(request),
             age: None,
             cache_status,
+            validity: self.validity.clone(),
+            is_reusable: self.lifetime.is_some_and(|lifetime| lifetime.is_reusable()),
         }
     }
 }

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     cache_control::CacheControl,
     conditional::{is_conditional, is_shareable},
+    purge::{CacheSubject, PurgeWatch},
 };
 
 /// How long a request waits for an identical one, before it is sent itself.
@@ -67,8 +68,9 @@ impl FunctionCache {
         self.node.metrics.fetch_misses.increment(1);
 
         let sent_at = Instant::now();
+        let purges = self.watch_purges(CacheSubject::new(&self.function.name).with_url(&request.uri().to_string()));
         let response = send(request).await.inspect_err(|_| self.mark_hit_for_miss(key))?;
-        Ok(self.store_response(key, &headers, response, sent_at.elapsed()).await)
+        Ok(self.store_response(key, &headers, response, sent_at.elapsed(), &purges).await)
     }
 
     async fn find_or_lead(&self, key: EntryKey, request: &HeaderMap, control: &CacheControl) -> FetchRole {
@@ -111,6 +113,7 @@ impl FunctionCache {
         request: &HeaderMap,
         response: Response<FunctionBody<E>>,
         response_delay: Duration,
+        purges: &PurgeWatch,
     ) -> Response<FunctionBody<E>> {
         let head = read_head(response.status(), response.headers());
         let is_storable = head.is_storable(request, &CacheControl::from_request(request)) && self.has_room();
@@ -122,7 +125,11 @@ impl FunctionCache {
         let (parts, body) = response.into_parts();
         match receive_body(body, head.content_length(), [&self.receiving, &self.node.receiving]).await {
             Ok(content) => {
-                self.insert(key, Entry::Response(StoredResponse::new(&head, content.clone(), lifetime, request)));
+                let purges = purges.with_tags(&head.headers);
+                self.insert(
+                    key,
+                    Entry::Response(StoredResponse::new(&head, content.clone(), lifetime, request, purges)),
+                );
                 Response::from_parts(parts, whole_body(content))
             }
             Err(body) => {

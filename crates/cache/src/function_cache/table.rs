@@ -9,7 +9,11 @@ use tokio::time::Instant;
 
 use super::hash_parts;
 use crate::{
-    cache_control::CacheControl, cacheability::ReplyHead, cached_buffer::UNTRACKED_BYTES, freshness::ReplyLifetime,
+    cache_control::CacheControl,
+    cacheability::ReplyHead,
+    cached_buffer::UNTRACKED_BYTES,
+    freshness::ReplyLifetime,
+    purge::{EntryName, PurgeWatch},
     vary::variant_key,
 };
 
@@ -29,8 +33,9 @@ pub(super) struct EntryKey {
 
 impl EntryKey {
     /// For a response that the function stores itself.
-    pub(super) fn named(name: &str) -> Self {
-        Self { resource: hash_parts(&["put", name]), variant: FIRST_KEY }
+    pub(super) fn named(EntryName { cache, url }: &EntryName) -> Self {
+        // Quoted, because a name may contain the separator.
+        Self { resource: hash_parts(&["put", &format!("{cache:?}"), url]), variant: FIRST_KEY }
     }
 
     /// For an outgoing request. All headers count, except the directives for caches: a function sends the credentials
@@ -54,9 +59,10 @@ pub(super) enum Entry {
 }
 
 impl Entry {
+    /// A purge ends a response too.
     pub(super) fn is_expired(&self, now: Instant) -> bool {
         match self {
-            Self::Response(stored) => !stored.is_fresh(now, &CacheControl::default()),
+            Self::Response(stored) => !stored.is_fresh(now, &CacheControl::default()) || stored.purges.is_purged(),
             Self::HitForMiss { until } => now >= *until,
         }
     }
@@ -65,7 +71,7 @@ impl Entry {
         let Self::Response(stored) = self else { return ENTRY_OVERHEAD as u64 };
         let headers = stored.head.headers.iter();
         let headers = headers.map(|(name, value)| name.as_str().len() + value.len() + HEADER_OVERHEAD);
-        (ENTRY_OVERHEAD + stored.body.len() + headers.sum::<usize>()) as u64
+        (ENTRY_OVERHEAD + stored.purges.size() + stored.body.len() + headers.sum::<usize>()) as u64
     }
 }
 
@@ -76,12 +82,19 @@ pub(super) struct StoredResponse {
     received_at: Instant,
     /// A hash of the request's headers that `Vary` names.
     selection: SharingKey,
+    purges: PurgeWatch,
 }
 
 impl StoredResponse {
-    pub(super) fn new(head: &ReplyHead, body: Bytes, lifetime: ReplyLifetime, request: &HeaderMap) -> Arc<Self> {
+    pub(super) fn new(
+        head: &ReplyHead,
+        body: Bytes,
+        lifetime: ReplyLifetime,
+        request: &HeaderMap,
+        purges: PurgeWatch,
+    ) -> Arc<Self> {
         let selection = hash_selection(head, request);
-        Arc::new(Self { head: head.to_compact(), body, lifetime, received_at: Instant::now(), selection })
+        Arc::new(Self { head: head.to_compact(), body, lifetime, received_at: Instant::now(), selection, purges })
     }
 
     pub(super) fn is_for(&self, request: &HeaderMap) -> bool {

@@ -49,7 +49,7 @@ struct Origin {
 
 impl Origin {
     fn new(headers: Pairs<'static>) -> Self {
-        Self { cache: open(&FunctionCaches::new(), "shop", "app"), headers, requests: AtomicU32::new(0) }
+        Self { cache: open(&FunctionCaches::new(Purges::new()), "shop", "app"), headers, requests: AtomicU32::new(0) }
     }
 
     async fn send(&self, method: Method, pairs: Pairs<'_>) -> u32 {
@@ -67,14 +67,18 @@ impl Origin {
     }
 }
 
+fn named(url: &str) -> EntryName {
+    EntryName { cache: None, url: url.to_owned() }
+}
+
 async fn put(cache: &FunctionCache, name: &str, pairs: Pairs<'_>, length: usize) {
     let mut response = response(pairs, whole_body(vec![0; length].into()));
     response.headers_mut().entry(header::CONTENT_LENGTH).or_insert(length.into());
-    cache.put(name, &headers(&[("accept-language", "de")]), response).await;
+    cache.put(&named(name), &headers(&[("accept-language", "de")]), response, None).await;
 }
 
 fn has(cache: &FunctionCache, name: &str) -> bool {
-    cache.get(name, &headers(&[("accept-language", "de")])).is_some()
+    cache.get(&named(name), &headers(&[("accept-language", "de")])).is_some()
 }
 
 #[tokio::test(start_paused = true)]
@@ -170,13 +174,16 @@ async fn a_body_that_is_too_large_or_fails_is_passed_on_and_not_stored() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stored_response_lasts_as_long_as_its_headers_say() {
-    let cache = open(&FunctionCaches::new(), "shop", "app");
+    let cache = open(&FunctionCaches::new(Purges::new()), "shop", "app");
     for (pairs, lifetime) in [(MINUTE, SECOND * 60), (&[], DEFAULT_LIFETIME)] {
         put(&cache, "a", pairs, 1).await;
         advance(lifetime - SECOND).await;
-        assert_eq!(cache.get("a", &HeaderMap::new()).unwrap().headers()["age"], (lifetime.as_secs() - 1).to_string());
+        assert_eq!(
+            cache.get(&named("a"), &HeaderMap::new()).unwrap().headers()["age"],
+            (lifetime.as_secs() - 1).to_string()
+        );
         advance(SECOND).await;
-        assert!(!cache.delete("a"));
+        assert!(!cache.delete(&named("a"), None).await);
     }
 
     for pairs in [("cache-control", "private"), ("set-cookie", "id=1"), ("content-length", "2")] {
@@ -188,9 +195,9 @@ async fn a_stored_response_lasts_as_long_as_its_headers_say() {
 
 #[tokio::test]
 async fn a_match_obeys_vary_and_conditions() {
-    let cache = open(&FunctionCaches::new(), "shop", "app");
+    let cache = open(&FunctionCaches::new(Purges::new()), "shop", "app");
     put(&cache, "a", &[("vary", "accept-language"), ("etag", "\"1\"")], 1).await;
-    let status = |pairs: Pairs<'_>| cache.get("a", &headers(pairs)).map(|response| response.status().as_u16());
+    let status = |pairs: Pairs<'_>| cache.get(&named("a"), &headers(pairs)).map(|response| response.status().as_u16());
     assert_eq!(status(&[("accept-language", "en")]), None);
     assert_eq!(status(&[("accept-language", "de"), ("if-none-match", "\"2\"")]), Some(200));
     assert_eq!(status(&[("accept-language", "de"), ("if-none-match", "\"1\"")]), Some(304));
@@ -198,7 +205,7 @@ async fn a_match_obeys_vary_and_conditions() {
 
 #[tokio::test]
 async fn versions_share_a_cache_that_ends_with_the_last_of_them() {
-    let caches = FunctionCaches::new();
+    let caches = FunctionCaches::new(Purges::new());
     let first = open(&caches, "shop", "app");
     put(&first, "a", &[], 1).await;
     assert!(has(&open(&caches, "shop", "app"), "a"));
@@ -212,7 +219,7 @@ async fn versions_share_a_cache_that_ends_with_the_last_of_them() {
 #[tokio::test]
 async fn a_flood_evicts_only_the_least_recently_used_entries_of_its_own_namespace() {
     const MIB: usize = 1 << 20;
-    let caches = FunctionCaches::new();
+    let caches = FunctionCaches::new(Purges::new());
     let quiet = open(&caches, "quiet", "app");
     for number in 0..40 {
         put(&quiet, &number.to_string(), &[], MIB).await;
@@ -235,12 +242,12 @@ async fn a_flood_evicts_only_the_least_recently_used_entries_of_its_own_namespac
 #[tokio::test(start_paused = true)]
 async fn bodies_that_calls_still_read_count_after_their_eviction() {
     const MIB: usize = 1 << 20;
-    let caches = FunctionCaches::new();
+    let caches = FunctionCaches::new(Purges::new());
     let cache = open(&caches, "shop", "app");
     let mut unread = Vec::new();
     for number in 0..64 {
         put(&cache, &number.to_string(), &[], MIB).await;
-        unread.extend(cache.get(&number.to_string(), &HeaderMap::new()));
+        unread.extend(cache.get(&named(&number.to_string()), &HeaderMap::new()));
     }
     assert!((24..=32).contains(&unread.len()), "{}", unread.len());
 
@@ -249,4 +256,97 @@ async fn bodies_that_calls_still_read_count_after_their_eviction() {
     assert!(has(&cache, "next"));
     drop(cache);
     assert_eq!(caches.bytes.load(Ordering::Relaxed), 0);
+}
+
+/// Sends a request below `/v1/cache`, and returns the status and the body.
+async fn ask(cache: &FunctionCache, line: &str, body: &'static str, call: Option<CallStart>) -> (u16, String) {
+    let (method, path) = line.split_once(' ').unwrap();
+    let request = Request::builder().method(method).uri(format!("/v1/cache{path}")).header("cache-tag", "a, b");
+    let request = request.header("content-length", body.len()).header("user-agent", "curl");
+    let response = cache.answer::<&str>(request.body(whole_body(body.into())).unwrap(), call).await;
+    assert!(!response.headers().contains_key("user-agent"));
+    let status = response.status().as_u16();
+    (status, String::from_utf8(response.collect().await.unwrap().to_bytes().into()).unwrap())
+}
+
+#[tokio::test]
+async fn a_purge_drops_what_the_functions_of_its_namespace_have_stored_or_fetched() {
+    for selection in [
+        r#"{"urls": ["https://login.example/keys"]}"#,
+        r#"{"prefixes": ["https://login.example/"]}"#,
+        r#"{"tags": ["b"]}"#,
+        r#"{"functions": ["app"]}"#,
+    ] {
+        let origin = Origin::new(&[("cache-control", "max-age=60"), ("cache-tag", "b")]);
+        let caches = &origin.cache.node;
+        let entry = format!("?url={URL}&name=other");
+        let fetch =
+            || origin.cache.fetch(request(Method::GET, &[("cache-control", "only-if-cached")]), |_| async { Err(()) });
+        let answer = |_| async { Ok::<_, ()>(response(origin.headers, TestBody::default())) };
+        origin.cache.fetch(request(Method::GET, &[]), answer).await.unwrap();
+        assert_eq!(ask(&origin.cache, &format!("PUT {entry}"), "kept", None).await.0, 204);
+
+        assert_eq!(ask(&open(caches, "foreign", "app"), "POST /purge", selection, None).await.0, 200);
+        assert_eq!(ask(&origin.cache, &format!("GET {entry}"), "", None).await, (200, "kept".to_owned()));
+        assert_eq!(fetch().await.unwrap().status(), 200);
+
+        assert_eq!(ask(&open(caches, "shop", "admin"), "POST /purge", selection, None).await.0, 200);
+        assert_eq!(ask(&origin.cache, &format!("GET {entry}"), "", None).await.0, 504, "{selection}");
+        assert_eq!(fetch().await.unwrap().status(), 504, "{selection}");
+    }
+}
+
+#[tokio::test]
+async fn a_delete_leaves_the_other_caches_of_functions_and_reaches_routes_only_from_the_default_one() {
+    let caches = FunctionCaches::new(Purges::new());
+    let [own, other] = ["app", "other"].map(|name| open(&caches, "shop", name));
+    let route = own.watch_purges(CacheSubject::new(&other.function.name).with_url(URL));
+    let entries = [(&own, "&name=n"), (&own, ""), (&other, "")];
+    for (cache, name) in entries {
+        ask(cache, &format!("PUT ?url={URL}{name}"), "kept", None).await;
+    }
+    for (deleted, expected, reaches_routes) in [("&name=n", [504, 200, 200], false), ("", [504, 504, 200], true)] {
+        assert_eq!(ask(&own, &format!("DELETE ?url={URL}{deleted}"), "", None).await.0, 204);
+        for ((cache, name), status) in entries.into_iter().zip(expected) {
+            assert_eq!(ask(cache, &format!("GET ?url={URL}{name}"), "", None).await.0, status);
+        }
+        assert_eq!(route.is_purged(), reaches_routes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_was_running_during_a_purge_stores_only_after_its_own() {
+    let cache = open(&FunctionCaches::new(Purges::new()), "shop", "app");
+    let start_call = async || {
+        advance(SECOND).await;
+        Instant::now()
+    };
+    let early = start_call().await;
+    let purging = start_call().await;
+    ask(&cache, "POST /purge", r#"{"tags": ["a"]}"#, Some(CallStart::Exact(purging))).await;
+    let late = start_call().await;
+
+    for (call, status) in [
+        (CallStart::Exact(early), 504),
+        (CallStart::Exact(purging), 200),
+        (CallStart::Earliest(purging), 504),
+        (CallStart::Exact(late), 200),
+    ] {
+        ask(&cache, "PUT ?url=/a", "value", Some(call)).await;
+        assert_eq!(ask(&cache, "GET ?url=/a", "", None).await.0, status, "{call:?}");
+    }
+}
+
+#[tokio::test]
+async fn invalid_requests_are_refused_with_their_reason() {
+    let cache = open(&FunctionCaches::new(Purges::new()), "shop", "app");
+    for (line, body, reason) in [
+        ("GET /purge", "", "expected POST cache/purge"),
+        ("GET ?name=a", "", "expected cache?url=URL"),
+        ("GET ?url=/a&ttl=1", "", "unknown parameter"),
+        ("POST /purge", r#"{"purgeEverything": true}"#, "unknown field"),
+    ] {
+        let (status, document) = ask(&cache, line, body, None).await;
+        assert!(status == 400 && document.contains(reason), "{line}: {document}");
+    }
 }

@@ -6,7 +6,7 @@ use http::request::Parts;
 use onrush_invoke::{Deadline, Invocation, Reply, SharingOptions};
 use tokio::sync::watch;
 
-use super::{CachingInvoke, read_request_control, wait_for_outcome};
+use super::{CachingInvoke, may_share, wait_for_outcome};
 use crate::{cache_status::ForwardReason, conditional::is_shareable, flight::FlightState};
 
 /// An extension of a request that has waited for an execution and got no reply. Its call goes on with that execution,
@@ -23,11 +23,11 @@ pub(super) fn take_joined_flight(call: &mut Invocation) -> Option<watch::Receive
 impl CachingInvoke {
     pub(super) fn find_early(&self, sharing: &SharingOptions, request: &Parts) -> Option<Reply> {
         let Parts { method, headers, .. } = request;
-        if sharing.scope != self.scope || sharing.cache.is_none() || !is_shareable(headers) {
+        if sharing.scope != self.scope || sharing.cache.is_none() || !may_share(sharing, headers) {
             return None;
         }
         let reply = self.context.replies.find_early(sharing.key, headers)?;
-        self.serve_if_fresh(&reply, method, headers, &read_request_control(sharing, headers))
+        self.serve_if_fresh(&reply, sharing, method, headers)
     }
 
     /// Joins an execution. Not with a cache, where a stale reply may have to be served instead, and where only the
@@ -45,9 +45,10 @@ impl CachingInvoke {
         request: &mut Parts,
         deadline: Deadline,
     ) -> Option<Reply> {
+        let arrived_at = self.context.parts.purges.position();
         if let Ok(FlightState::Replied(reply)) = deadline.bound(wait_for_outcome(&mut watcher)).await
             && !reply.varies_by_added_header()
-            && reply.is_for(&request.headers)
+            && reply.is_for(&request.headers, arrived_at)
         {
             return Some(self.collapsed(&reply, &request.method, &request.headers, ForwardReason::Miss));
         }

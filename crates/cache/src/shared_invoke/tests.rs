@@ -20,12 +20,17 @@ use tokio::{
 };
 
 use super::*;
+use crate::Purges;
 
 mod caching;
 mod cluster;
 mod coalescing;
+mod compressed_forms;
 mod early_joins;
 mod memory;
+mod misses;
+mod purges;
+mod ranges;
 mod streaming;
 
 /// Answers a call, given its number (from 1).
@@ -121,10 +126,14 @@ impl Entropy for NoJitter {
     }
 }
 
+fn parts() -> CacheParts {
+    CacheParts { purges: Purges::new(), compress: compressed_forms::compress, log: Arc::new(|_, _| {}) }
+}
+
 fn shared_with(config: Config, inner: &Arc<FakeFunction>, scope: SharingScope) -> Arc<CachingInvoke> {
     let load = || LoadReport { in_flight: 7, ..LoadReport::default() };
     let clock = Arc::new(TokioWallClock(Instant::now()));
-    CachingInvoke::with_seams(config, inner.clone(), scope, Box::new(load), clock, Arc::new(NoJitter))
+    CachingInvoke::with_seams(config, parts(), inner.clone(), scope, Box::new(load), clock, Arc::new(NoJitter))
 }
 
 fn shared(inner: &Arc<FakeFunction>) -> Arc<CachingInvoke> {
@@ -153,6 +162,9 @@ fn both() -> SharingOptions {
         cache: Some(caching()),
         largest: 1 << 20,
         timeout: Some(Duration::from_secs(20)),
+        client_path: None,
+        is_for_any_host: false,
+        compression: None,
     }
 }
 

@@ -9,7 +9,7 @@ pub(super) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Develop", &["dev", "serve", "new", "init", "build"]),
     ("Deploy", &["up", "deploy", "list", "describe", "remove", "publish", "alias", "rollback", "down", "app"]),
     ("Call", &["invoke", "result", "queue", "dlq", "schedule", "trigger", "stream", "workflow", "channel"]),
-    ("Route requests", &["route", "filter", "host"]),
+    ("Route requests", &["route", "filter", "cache", "host"]),
     ("Store data", &["secret", "kv", "object", "db"]),
     ("Observe", &["logs", "top", "dashboard", "doctor", "audit"]),
     ("Operate a cluster", &["start", "settings", "node", "cluster", "token", "backup", "restore", "recover"]),

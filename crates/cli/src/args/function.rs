@@ -2,8 +2,10 @@
 
 use std::{path::PathBuf, time::SystemTime};
 
-use clap::{Arg, ArgAction, Args};
-use onrush_types::{Affinity, FlowLimits, FunctionSettings, ManagedRuntime, QueueLimits, Rate, with_function_settings};
+use clap::{Arg, ArgAction, ArgGroup, Args};
+use onrush_types::{
+    Affinity, FlowLimits, FunctionSettings, ManagedRuntime, Pictures, QueueLimits, Rate, with_function_settings,
+};
 
 use super::{ClientArgs, OutputArgs, parse_duration, parse_size};
 
@@ -106,6 +108,7 @@ Examples:
   onrush deploy hello --wasm hello.wasm --env GREETING=hi --timeout 5s --memory 64MiB --idempotent
 
 With -o json, the output is an object if you name a function, and an array otherwise.")]
+#[command(group(ArgGroup::new("content").multiple(true).args(["js", "wasm", "process", "image", "assets"])))]
 pub(crate) struct DeployArgs {
     /// Name of the function; with a manifest, only this one is deployed. Or a .ts or .js file, which names the function
     pub(crate) name: Option<String>,
@@ -175,6 +178,9 @@ with_function_settings! {
         #[arg(long, value_name = "CALLS", requires = "code", display_order = 103)]
         #[arg(value_parser = clap::value_parser!(u32).range(1..))]
         queue_concurrency_per_key: Option<u32>,
+        /// Resize the function's pictures at /cdn-cgi/image/, and give its code env.IMAGES
+        #[arg(long = "pictures", requires = "content", display_order = 103)]
+        has_pictures: bool,
         /// End the last idle process instead of freezing it
         #[arg(long, requires = "program", display_order = 104)]
         no_freeze: bool,
@@ -205,6 +211,7 @@ impl SettingFlags {
             environment: self.env.iter().cloned().collect(),
             freeze: Some(!self.no_freeze),
             init: self.no_init.then_some(false),
+            pictures: self.has_pictures.then(Pictures::default),
             queue: QueueLimits { rate: self.queue_rate, concurrency: self.queue_concurrency, per_key },
             ..self.settings()
         }
@@ -317,7 +324,7 @@ pub(crate) struct LogsArgs {
     /// Only lines of this last period, such as 12h, or from this time on, such as 2026-12-17T08:00:00Z
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     pub(crate) since: Option<SystemTime>,
-    /// Only lines that contain this text
+    /// Only lines that contain this text, or those of the call with this id
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(crate) grep: Option<String>,
     /// Keep printing new lines

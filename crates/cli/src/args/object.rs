@@ -140,6 +140,9 @@ pub(crate) struct ObjectSignArgs {
     /// Delete the uploaded object after this time, such as 30d
     #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "put")]
     pub(crate) ttl: Option<Duration>,
+    /// Permit only one upload
+    #[arg(long, requires = "put")]
+    pub(crate) once: bool,
     /// Name under which browsers save the download
     #[arg(long, value_name = "NAME", conflicts_with = "put")]
     pub(crate) filename: Option<String>,

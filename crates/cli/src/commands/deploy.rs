@@ -19,8 +19,11 @@ use onrush_api::{
     spec_to_wire,
     views::{DeployedView, NotReadyView, RouteSetView},
 };
-use onrush_js_bundle::is_script;
-use onrush_project::manifest::{AssetFolder, Manifest};
+use onrush_js_bundle::{BundleRules, is_script};
+use onrush_project::{
+    artifact::bundle_options,
+    manifest::{AssetFolder, Manifest, is_wrangler_file},
+};
 use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
 use onrush_types::{CallDestination, Code, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
 use serde::Serialize;
@@ -45,7 +48,12 @@ use crate::{
 };
 
 pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(), CliError> {
-    let files = |runtime: RuntimeName, path: &PathBuf| CodeSource::Files { runtime, path: path.clone() };
+    let bundle = bundle_options(args.settings.to_settings().engine, &BundleRules::default(), Path::new("."));
+    let files = |runtime: RuntimeName, path: &PathBuf| CodeSource::Files {
+        runtime,
+        path: path.clone(),
+        bundle: bundle.clone(),
+    };
     let runtime = args.runtime.map_or(RuntimeName::Plain(RuntimeKind::Process), RuntimeName::Managed);
     let source = match (&args.js, &args.wasm, &args.process, &args.image) {
         (Some(file), ..) => Some(files(RuntimeKind::Js.into(), file)),
@@ -90,7 +98,7 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
 
 /// `onrush deploy FILE` deploys only that file, whatever a Wrangler file says about it.
 fn find_own_manifest() -> Option<PathBuf> {
-    manifest_file::find(None).ok().filter(|path| !onrush_project::manifest::is_wrangler_file(path))
+    manifest_file::find(None).ok().filter(|path| !is_wrangler_file(&Manifest::locate(path)))
 }
 
 /// The new version has only the settings of the flags, so it would silently lose its stores and secrets.
@@ -138,7 +146,11 @@ pub(super) async fn deploy_manifest(
         let directory = &manifest.directory;
         let source = match &function.image {
             Some(name) => CodeSource::Image { name, directory, uses_runtime_api: function.runtime_api },
-            None => CodeSource::Files { runtime: function.runtime(), path: directory.join(&function.source) },
+            None => CodeSource::Files {
+                runtime: function.runtime(),
+                path: directory.join(&function.source),
+                bundle: bundle_options(function.engine, &function.bundle, directory),
+            },
         };
         let name = function_name(context, label)?;
         let assets = function.assets.as_ref().map(|assets| assets.below(directory));

@@ -105,10 +105,14 @@ fn setting_lines(version: &VersionView) -> Vec<(String, String)> {
     for &name in FunctionSettings::SETTING_NAMES {
         let values = match (name, document.get(name)) {
             (_, None) => continue,
-            _ if matches!(version.runtime.as_str(), "js" | "wasm" | "static") && PROGRAM_SETTINGS.contains(&name) => {
+            _ if matches!(version.runtime.as_str(), "js" | "wasm" | "static")
+                && PROGRAM_SETTINGS.contains(&name)
+                && (name == "http" || version.settings.engine.is_none()) =>
+            {
                 continue;
             }
             ("queue", _) => vec![version.settings.queue.to_string()],
+            ("pictures", Some(Value::Object(lists))) if lists.is_empty() => vec!["true".to_owned()],
             ("concurrency", Some(Value::Null)) => vec!["no cap".to_owned()],
             (_, Some(Value::Null)) => vec!["default".to_owned()],
             (_, Some(Value::Array(items))) => items.iter().map(format).collect(),

@@ -8,6 +8,13 @@ pub(super) fn find_ineffective_settings(spec: &FunctionSpec) -> Vec<String> {
     if spec.fetch_cache && spec.egress.is_empty() {
         return vec!["`fetch-cache` has no effect without `egress`, which lists the hosts that it may call".to_owned()];
     }
+    if !spec.engine.is_snapshot() {
+        let given = [("warm-up", !spec.warm_up.is_empty()), ("reuse", spec.limits.reuse > 0)].into_iter();
+        let names = given.filter_map(|(name, is_given)| is_given.then_some(name));
+        return names
+            .map(|name| format!("`{name}` has no effect on the engine v8, whose calls share a process. Remove it"))
+            .collect();
+    }
     if spec.runtime != RuntimeKind::Process || spec.is_image() {
         return Vec::new();
     }
@@ -73,6 +80,15 @@ mod tests {
 
         spec.runtime = RuntimeKind::Wasm;
         assert_eq!(find_ineffective_settings(&spec), [""; 0]);
+    }
+
+    #[test]
+    fn v8_has_no_instances_to_reuse() {
+        let mut spec = FunctionSpec::new(RuntimeKind::Js, ArtifactRef { digest: Digest([1; 32]), size: 9 });
+        spec.limits.reuse = 10;
+        assert_eq!(find_ineffective_settings(&spec), [""; 0]);
+        spec.engine = onrush_types::ScriptEngine::V8;
+        assert!(find_ineffective_settings(&spec)[0].starts_with("`reuse` has no effect"));
     }
 
     #[test]

@@ -37,6 +37,9 @@ const DEFAULT_TAIL: u32 = 100;
 /// With `--since`: as many lines as nodes send by default.
 const SINCE_TAIL: u32 = 10_000;
 
+/// A line shows the end of its call's id, because the start is a time. `--grep` finds it.
+const SHORT_ID_CHARS: usize = 8;
+
 /// How many logs are requested concurrently.
 const CONCURRENT_REQUESTS: usize = 8;
 
@@ -228,9 +231,11 @@ fn print_line(format: OutputFormat, function: &str, line: &LogView, shows_functi
 }
 
 fn format_line(line: &LogView) -> String {
-    let LogView { at_ms, node, version, stream, text, .. } = line;
+    let LogView { at_ms, node, version, invocation, stream, text } = line;
     let node = if node.is_empty() { "-" } else { node };
-    format!("{} {node} v{version} {stream}: {}", output::format_time(*at_ms), replace_control_characters(text))
+    let call = invocation.as_ref().and_then(|id| id.get(id.len().checked_sub(SHORT_ID_CHARS)?..));
+    let call = call.map(|id| format!(" {id}")).unwrap_or_default();
+    format!("{} {node}{call} v{version} {stream}: {}", output::format_time(*at_ms), replace_control_characters(text))
 }
 
 #[cfg(test)]
@@ -258,6 +263,8 @@ mod tests {
             text: "a\x1b[2Jb".into(),
         };
         assert_eq!(format_line(&line), "1970-01-01T00:00:01.500Z node-1 v2 stdout: a\u{fffd}[2Jb");
+        let line = LogView { invocation: Some("01943a6e-52f0-7c11-8d3e-5b7a9c0e41d2".into()), ..line };
+        assert!(format_line(&line).contains(" node-1 9c0e41d2 v2 stdout: "));
     }
 
     #[tokio::test]

@@ -37,14 +37,16 @@ const TEMPLATES: [ProjectTemplate; 12] = [
     ProjectTemplate {
         name: "typescript",
         setup: None,
-        files: files!("typescript": "index.ts", "onrush.d.ts", "tsconfig.json", "onrush.toml", "README.md"),
+        files: files!(
+            "typescript": "index.ts", "index.test.ts", "onrush.d.ts", "tsconfig.json", "onrush.toml", "README.md"
+        ),
     },
     ProjectTemplate {
         name: "hono",
         setup: Some("sudo apt-get install npm"),
         files: files!(
-            "hono": "index.ts", "onrush.d.ts" from "typescript", "tsconfig.json" from "typescript", "package.json",
-            "onrush.toml", "README.md", ".gitignore"
+            "hono": "index.ts", "index.test.ts" from "typescript", "onrush.d.ts" from "typescript",
+            "tsconfig.json" from "typescript", "package.json", "onrush.toml", "README.md", ".gitignore"
         ),
     },
     ProjectTemplate {

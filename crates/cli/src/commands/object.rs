@@ -237,7 +237,7 @@ async fn sign(context: &CommandContext, args: &ObjectSignArgs) -> Result<(), Cli
     } else {
         SignOptions::Get
     };
-    let parameters = SignedParameters { filename: args.filename.clone(), ttl: args.ttl };
+    let parameters = SignedParameters { filename: args.filename.clone(), ttl: args.ttl, once: args.once };
     let signed = client.objects(&store.to_string())?.sign_with(&args.key, args.validity, &options, &parameters).await?;
     let gateway = super::deploy::find_gateway_url(&client).await?;
     let SignedUrl { url: path, expires } = signed;

@@ -13,6 +13,7 @@ use std::{
 use onrush_gateway::{Gateway, StandaloneFunction};
 use onrush_invoke::{CallTarget, Invocation, Invoke, InvokeError, LoadReport, Reached, Reply};
 use onrush_js::JsRuntime;
+use onrush_js_bundle::{BundleOptions, Engine};
 use onrush_node::{
     open_local_state,
     telemetry::{self, LogFormat},
@@ -74,8 +75,8 @@ async fn serve(args: ServeArgs, guests: Handle) -> Result<(), CliError> {
         () = signals.wait_for_stop() => return Ok(()),
     };
     let mut gateway = Gateway::standalone(config, standalone);
-    if let Some(ClusterState { objects: Some(objects), clock, .. }) = state {
-        gateway = gateway.with_objects(SignedObjects::new(objects, clock));
+    if let Some(ClusterState { objects: Some(objects), keys, clock, .. }) = state {
+        gateway = gateway.with_objects(SignedObjects::new(objects, keys, clock));
     }
     // Scripts expect this to be the first line on standard error, so logging starts after it.
     output::print_note(format_args!("Serving HTTP on http://{}/", server.local_addr()));
@@ -109,7 +110,13 @@ fn read_code(file: &Path, scratch: &Path) -> Result<ServedCode, CliError> {
     if !onrush_js_bundle::is_script(file) {
         return Ok(ServedCode { runtime: RuntimeKind::Wasm, id: artifact::read(file)?.id, path: file.to_owned() });
     }
-    let bundle = artifact::bundle(file, &output::print_note)?;
+    let on_snapshots = BundleOptions { engine: Some(Engine::Snapshot), ..BundleOptions::default() };
+    let bundle = artifact::bundle(file, &on_snapshots, &output::print_note).map_err(|error| {
+        let chosen = onrush_js_bundle::bundle(file, &BundleOptions::default());
+        let Some(why) = chosen.ok().and_then(|bundle| bundle.why_v8) else { return CliError::from(error) };
+        let remedy = "`serve` has only the snapshot engine, so run `onrush dev`, and `onrush deploy` the file";
+        CliError::bad_request(format!("this script needs the engine v8, because {why}; {remedy}"))
+    })?;
     let path = scratch.join("bundle");
     std::fs::write(&path, &bundle.bytes)?;
     Ok(ServedCode { runtime: RuntimeKind::Js, id: bundle.id, path })

@@ -54,9 +54,9 @@ pub(crate) const SCOPE: FilterParameter = FilterParameter {
 };
 pub(crate) const LARGEST: FilterParameter = FilterParameter {
     name: "largest",
-    form: r#""1MiB""#,
-    default: Some("1MiB"),
-    meaning: "maximum size of a shared reply, up to 64MiB; larger ones are passed on unshared",
+    form: r#""8MiB""#,
+    default: Some("8MiB"),
+    meaning: "maximum size of a shared reply, up to 64MiB; larger ones are passed on unshared, and logged",
 };
 pub(crate) const BODY: FilterParameter = FilterParameter {
     name: "body",
@@ -95,8 +95,8 @@ pub(crate) struct CacheFilter {
 impl Filter for CacheFilter {
     const NAME: &'static str = "cache";
     const SUMMARY: &'static str = "Stores replies and answers identical requests from them, as a shared cache by RFC \
-        9111. For idempotent functions, or routes with only GET and HEAD. A new version of the function starts with \
-        an empty cache.";
+        9111. Concurrent misses share one execution. For idempotent functions, or routes with only GET and HEAD. A new \
+        version of the function starts with an empty cache.";
     const EXAMPLE: &'static str =
         r#"{ use = "cache", ttl = "60s", stale-while-revalidate = "5m", vary = ["accept-language"] }"#;
     const PARAMETERS: &'static [FilterParameter] = &[

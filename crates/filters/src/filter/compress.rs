@@ -9,22 +9,19 @@ use bytes::Bytes;
 use bytesize::ByteSize;
 use http::{
     Extensions, HeaderMap, HeaderValue, Request, Response, StatusCode, Version,
-    header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG},
+    header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, VARY},
 };
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use onrush_invoke::{Body, BodyError};
+use onrush_invoke::{Body, BodyError, Compression, CompressionLevel, ContentCoding};
 use onrush_types::Code;
 use serde::Deserialize;
 use tower::{ServiceExt, service_fn};
-use tower_http::{
-    CompressionLevel,
-    compression::{
-        Compression, CompressionBody,
-        predicate::{Predicate, SizeAbove},
-    },
+use tower_http::compression::{
+    Compression as CompressionService, CompressionBody,
+    predicate::{Predicate, SizeAbove},
 };
 
-use super::{FieldError, Filter, FilterParameter, cors::append_vary};
+use super::{FieldError, Filter, FilterParameter, cors::append_vary, headers::HeaderEdits};
 use crate::{GatewayCount, parameter_types::OneOrMany};
 
 #[derive(Debug, PartialEq, Eq, Deserialize)]
@@ -109,52 +106,85 @@ impl Filter for CompressFilter {
     }
 }
 
-/// The request's `Accept-Encoding`, in the form that tower-http expects. `None` if there is none, and the reply stays
-/// uncompressed.
-pub(crate) fn accepted_encodings(headers: &HeaderMap) -> Option<Request<()>> {
-    if !headers.contains_key(ACCEPT_ENCODING) {
-        return None;
-    }
-    let mut request = Request::new(());
-    for value in headers.get_all(ACCEPT_ENCODING) {
-        request.headers_mut().append(ACCEPT_ENCODING, value.clone());
-    }
-    Some(request)
-}
-
 impl CompressFilter {
-    pub(crate) async fn compress(&self, accepted: Request<()>, response: Response<Body>) -> Response<Body> {
-        let was_uncompressed = !response.headers().contains_key(CONTENT_ENCODING);
-        let mut response = Some(response);
-        let inner = service_fn(move |_: Request<()>| {
-            let response = response.take().unwrap_or_default();
-            std::future::ready(Ok::<_, std::convert::Infallible>(response))
-        });
-        let is_enabled = |algorithm| self.settings.algorithms.0.contains(&algorithm);
+    /// The client's preference among the route's algorithms (RFC 9110, 12.5.3). `None` without `Accept-Encoding`.
+    pub(crate) fn negotiate(&self, request: &HeaderMap) -> Option<Compression> {
+        request.get(ACCEPT_ENCODING)?;
+        let values = request.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+        let accepted = values.flat_map(|value| value.split(',')).filter_map(parse_accepted);
+        let preferred = accepted.filter(|(weight, coding)| *weight > 0.0 && self.offers(*coding));
+        let best = preferred.max_by(|one, other| one.0.total_cmp(&other.0).then(one.1.cmp(&other.1)));
         let level = match self.settings.level {
-            LevelSetting::Fast => CompressionLevel::Fastest,
+            LevelSetting::Fast => CompressionLevel::Fast,
             LevelSetting::Default => CompressionLevel::Default,
             LevelSetting::Best => CompressionLevel::Best,
         };
-        let predicate = SizeAbove::new(self.min_size).and(has_compressible_type).and(allows_transform);
-        let service = Compression::new(inner)
-            .gzip(is_enabled(CompressionAlgorithm::Gzip))
-            .br(is_enabled(CompressionAlgorithm::Br))
-            .zstd(is_enabled(CompressionAlgorithm::Zstd))
-            .quality(level)
-            .compress_when(predicate);
-        let Ok(response) = service.oneshot(accepted).await;
-        let (mut parts, body) = response.into_parts();
-        if !(was_uncompressed && parts.headers.contains_key(CONTENT_ENCODING)) {
-            // A 304 has the `Vary` of the complete reply (RFC 9110, 15.4.5), which may be compressed.
-            if parts.status == StatusCode::NOT_MODIFIED {
-                append_vary(&mut parts.headers, &ACCEPT_ENCODING);
-            }
-            return Response::from_parts(parts, body.into_inner());
-        }
-        weaken_etag(&mut parts.headers);
-        Response::from_parts(parts, Body::stream(YieldingBody { body, frames_left: FRAMES_PER_POLL }))
+        let coding = best.map_or(ContentCoding::Identity, |(_, coding)| coding);
+        Some(Compression { coding, level, min_size: self.min_size })
     }
+
+    fn offers(&self, coding: ContentCoding) -> bool {
+        let algorithm = match coding {
+            ContentCoding::Identity => return true,
+            ContentCoding::Gzip => CompressionAlgorithm::Gzip,
+            ContentCoding::Brotli => CompressionAlgorithm::Br,
+            ContentCoding::Zstd => CompressionAlgorithm::Zstd,
+        };
+        self.settings.algorithms.0.contains(&algorithm)
+    }
+}
+
+/// The weight and the coding of one entry of `Accept-Encoding`, such as `gzip;q=0.8`.
+fn parse_accepted(entry: &str) -> Option<(f32, ContentCoding)> {
+    let (name, parameter) = entry.split_once(';').map_or((entry, None), |(name, rest)| (name, Some(rest.trim())));
+    let name = name.trim();
+    let coding = ContentCoding::from_name(if name.eq_ignore_ascii_case("x-gzip") { "gzip" } else { name })?;
+    let weight = match parameter {
+        Some(parameter) => parameter.strip_prefix(['q', 'Q'])?.strip_prefix('=')?.parse().ok()?,
+        None => 1.0,
+    };
+    Some((weight, coding))
+}
+
+/// Compresses a response as its body is read, unless it is small, compressed already, or must stay as it is.
+pub async fn compress_response(compression: Compression, response: Response<Body>) -> Response<Body> {
+    if response.headers().contains_key(CONTENT_ENCODING) {
+        return response;
+    }
+    let mut response = Some(response);
+    let inner = service_fn(move |_: Request<()>| {
+        let response = response.take().unwrap_or_default();
+        std::future::ready(Ok::<_, std::convert::Infallible>(response))
+    });
+    let level = match compression.level {
+        CompressionLevel::Fast => tower_http::CompressionLevel::Fastest,
+        CompressionLevel::Default => tower_http::CompressionLevel::Default,
+        CompressionLevel::Best => tower_http::CompressionLevel::Best,
+    };
+    let predicate = SizeAbove::new(compression.min_size).and(has_compressible_type).and(allows_transform);
+    let service = CompressionService::new(inner).quality(level).compress_when(predicate);
+    let mut accepted = Request::new(());
+    accepted.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(compression.coding.name()));
+
+    let Ok(response) = service.oneshot(accepted).await;
+    let (mut parts, body) = response.into_parts();
+    if !parts.headers.contains_key(CONTENT_ENCODING) {
+        // A 304 has the `Vary` of the complete reply (RFC 9110, 15.4.5), which may be compressed.
+        if parts.status == StatusCode::NOT_MODIFIED {
+            append_vary(&mut parts.headers, &ACCEPT_ENCODING);
+        }
+        return Response::from_parts(parts, body.into_inner());
+    }
+    weaken_etag(&mut parts.headers);
+    Response::from_parts(parts, Body::stream(YieldingBody { body, frames_left: FRAMES_PER_POLL }))
+}
+
+/// Whether the result is the same if the filter `headers` changes a reply after its compression instead of before.
+pub(crate) fn commutes_with(edits: &HeaderEdits) -> bool {
+    let mut added = HeaderMap::new();
+    edits.apply(&mut added);
+    ![CONTENT_ENCODING, CONTENT_TYPE, ETAG, VARY].iter().any(|name| edits.changes(name))
+        && allows_transform(StatusCode::OK, Version::HTTP_11, &added, &Extensions::new())
 }
 
 /// Beginnings of media types that are compressed already, or whose clients need ranges or each message without delay.
@@ -276,6 +306,26 @@ mod tests {
 
     use super::*;
 
+    fn negotiate(filter: &CompressFilter, accepted: &'static str) -> Compression {
+        filter.negotiate(&HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static(accepted))])).unwrap()
+    }
+
+    #[test]
+    fn the_client_chooses_among_the_algorithms_of_the_route() {
+        let settings = serde_json::from_str(r#"{"algorithms": ["br", "gzip"]}"#).unwrap();
+        let filter = CompressFilter::build(settings, &GatewayCount::default()).unwrap();
+        for (accepted, coding) in [
+            ("gzip, deflate, br, zstd", "br"),
+            ("br;q=0.5, GZIP ; q=0.9", "gzip"),
+            ("x-gzip", "gzip"),
+            ("gzip;q=0.5, identity", "identity"),
+            ("gzip;q=0, br;q=x, zstd", "identity"),
+        ] {
+            assert_eq!(negotiate(&filter, accepted).coding.name(), coding, "{accepted}");
+        }
+        assert_eq!(filter.negotiate(&HeaderMap::new()), None);
+    }
+
     #[tokio::test]
     async fn media_and_archives_keep_their_length_and_ranges() {
         let settings = serde_json::from_str("{}").unwrap();
@@ -288,8 +338,7 @@ mod tests {
             for media_type in media_types.split(' ') {
                 let response = Response::builder().header(CONTENT_TYPE, media_type).header(ACCEPT_RANGES, "bytes");
                 let response = response.header(CONTENT_LENGTH, 2_000).body(Body::from("a".repeat(2_000))).unwrap();
-                let accepted = Request::builder().header(ACCEPT_ENCODING, "gzip").body(()).unwrap();
-                let response = filter.compress(accepted, response).await;
+                let response = compress_response(negotiate(&filter, "gzip"), response).await;
                 let has =
                     [CONTENT_ENCODING, CONTENT_LENGTH, ACCEPT_RANGES].map(|name| response.headers().contains_key(name));
                 assert_eq!(has, [is_compressed, !is_compressed, !is_compressed], "{media_type}");

@@ -142,6 +142,10 @@ impl HeaderEdits {
         self.remove.is_empty() && self.set.is_empty() && self.add.is_empty()
     }
 
+    pub(crate) fn changes(&self, name: &HeaderName) -> bool {
+        self.remove.contains(name) || self.set.iter().chain(&self.add).any(|(edited, _)| edited == name)
+    }
+
     /// Also removes other spellings of the headers that are removed or set: to servers that turn headers into
     /// variables, a client's `x_tenant` is `x-tenant`.
     pub(crate) fn apply_to_request(&self, headers: &mut HeaderMap) {

@@ -37,7 +37,7 @@ pub(super) async fn look_up(
     }
     headers::address_direct_request(&mut call.parts, &call.function_uri, client)?;
     route.filters.remove_credentials(&mut call.parts.headers);
-    let share = route.filters.share(&share_request(&call.parts, &Body::empty(), &call.target, time.max_timeout));
+    let share = route.share(&share_request(&call.parts, &Body::empty(), &call.target, time.max_timeout));
     let ShareDecision::Share(sharing) = &share else { return Ok(EarlyLookup::Miss(Some(share))) };
     let sent_at = log.now_if_timed();
     let mut reply = gateway.invoke.stored_reply(sharing, &call.parts);

@@ -1,5 +1,7 @@
 //! Chooses how a request for a function is answered.
 
+use std::sync::Arc;
+
 use onrush_filters::ShareDecision;
 use onrush_invoke::{InvokeError, Reply};
 
@@ -12,12 +14,13 @@ use super::{
     upgrade::UpgradeRequest,
 };
 use crate::{
-    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers, reply_body::StreamLimit,
+    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers, picture::PictureCall,
+    reply_body::StreamLimit,
 };
 
 /// How a call is served. A reply of any kind can also subscribe its client to a channel.
 pub(super) enum CallKind<'g> {
-    /// A static file, or a stored or shared reply. No code runs.
+    /// A static file, a picture, or a stored or shared reply.
     Ready(Reply, StreamLimit),
     /// The connection changes to another protocol.
     Upgrade(UpgradeRequest),
@@ -36,6 +39,9 @@ impl<'g> CallKind<'g> {
         time: CallTime,
         log: &mut CallLogEntry,
     ) -> Result<Self, InvokeError> {
+        if let Some(picture) = call.parts.extensions.remove::<Arc<PictureCall>>() {
+            return Ok(Self::Ready(Box::pin(picture.answer(gateway, client, time.deadline)).await?, DOWNLOAD_LIMIT));
+        }
         if let Some(file) = find_file(gateway, call, time).await? {
             return Ok(Self::Ready(file, DOWNLOAD_LIMIT));
         }

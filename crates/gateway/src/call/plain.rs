@@ -37,8 +37,8 @@ pub(super) async fn call_plainly(
     start_trace(gateway, &mut parts.headers, log);
     let RequestBody { body, upload } = RequestBody::read(body, gateway, body_limit, deadline).await?;
     let is_head = parts.method == Method::HEAD;
-    let share = early_share
-        .or_else(|| Some(route.as_ref()?.filters.share(&share_request(&parts, &body, &target, max_timeout))));
+    let share =
+        early_share.or_else(|| Some(route.as_ref()?.share(&share_request(&parts, &body, &target, max_timeout))));
     let (sharing, cache_bypass) = share.unwrap_or(ShareDecision::Disabled).into_options();
     let retry = route.as_ref().and_then(|route| route.filters.retry()).filter(|_| target.idempotent);
     // Routes that share replies or retry always ask, because that may succeed even in a flood.

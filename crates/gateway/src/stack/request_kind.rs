@@ -1,5 +1,7 @@
 //! Decides from the head of a request what it is for.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use http::{
     HeaderValue, Response, StatusCode, Uri,
@@ -9,6 +11,7 @@ use http::{
 };
 use onrush_async_calls::{CallQueue, Webhook};
 use onrush_invoke::{FunctionPath, InvokeError};
+use onrush_pictures::PictureService;
 use onrush_route_table::FunctionUri;
 use onrush_store_api::SignedObjects;
 use onrush_types::Code;
@@ -19,13 +22,14 @@ use crate::{
     authorization::{CheckedToken, check_call_by_name, check_permission, remove_token},
     client_connection::ClientConnection,
     gateway::{ClusterContext, Gateway, ServedFunctions},
+    picture::is_picture_url,
     reply_body::ReplyBody,
     route_call::answer_challenge,
     target::{ResolvedTarget, parse_reference, resolve_target},
     webhook::find_webhook,
 };
 
-pub(super) enum RequestKind<'g> {
+pub(crate) enum RequestKind<'g> {
     /// A health check, or the challenge of an ACME authority.
     Answered(Response<ReplyBody>),
     /// A call by the function's name, or why it is refused.
@@ -33,20 +37,22 @@ pub(super) enum RequestKind<'g> {
     AsyncCall(&'g ClusterContext, &'g CallQueue),
     Webhook(&'g ClusterContext, Webhook),
     SignedObject(&'g SignedObjects),
+    /// A variant of a picture, if its function has `pictures`.
+    Picture(&'g ClusterContext, &'g Arc<PictureService>),
     /// All other paths belong to the routes.
     Route(&'g ClusterContext),
 }
 
 /// A function that is called by its name.
-pub(super) struct NamedFunction {
-    pub(super) target: ResolvedTarget,
-    pub(super) uri: FunctionUri,
-    pub(super) token: Option<CheckedToken>,
+pub(crate) struct NamedFunction {
+    pub(crate) target: ResolvedTarget,
+    pub(crate) uri: FunctionUri,
+    pub(crate) token: Option<CheckedToken>,
 }
 
 impl<'g> RequestKind<'g> {
     /// The first kind that fits. Takes the cluster's token out of a call by name.
-    pub(super) fn choose(gateway: &'g Gateway, client: &ClientConnection, parts: &mut Parts) -> Self {
+    pub(crate) fn choose(gateway: &'g Gateway, client: &ClientConnection, parts: &mut Parts) -> Self {
         let signed_object = |parts: &Parts| find_signed_objects(gateway, &parts.uri).map(Self::SignedObject);
         let cluster = match &gateway.functions {
             ServedFunctions::Cluster(cluster) => cluster,
@@ -60,6 +66,8 @@ impl<'g> RequestKind<'g> {
             Self::Answered(function_host::announce(gateway, health_response(cluster.health.live(), "ok")))
         } else if parts.uri.path() == "/readyz" {
             Self::Answered(health_response(gateway.check_readiness(cluster), "ready"))
+        } else if let Some(service) = gateway.pictures.as_ref().filter(|_| is_picture_url(parts)) {
+            Self::Picture(cluster, service)
         } else if let Some(function) = find_named_function(gateway, cluster, client, parts) {
             Self::Named(function)
         } else if let Some(calls) = cluster.calls.as_deref().filter(|_| is_async_path(parts.uri.path())) {

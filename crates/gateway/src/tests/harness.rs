@@ -251,8 +251,8 @@ async fn start_with_function(
         node: "node-1".into(),
         authenticator,
     };
-    let objects = SignedObjects::new(Arc::new(FakeObjectStore::default()), Arc::new(SystemClock));
     let keys = Arc::<FakeKeyValueStore>::default();
+    let objects = SignedObjects::new(Arc::new(FakeObjectStore::default()), keys.clone(), Arc::new(SystemClock));
     let queue = onrush_async_calls::fake::queue(onrush_async_calls::Config::default(), &keys, store.watch());
     let gateway = Gateway::new(config.clone(), dependencies);
     let read_secret = |_: &SecretName| SecretValue::new("It's a Secret to Everybody");

@@ -1,7 +1,8 @@
-//! JSON and text files as CommonJS modules.
+//! JSON, text and binary files as CommonJS modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -18,6 +19,22 @@ pub(crate) fn compile_json(file: SourceFile<'_>) -> Result<Compiled, String> {
 
 pub(crate) fn compile_text(text: &str) -> Compiled {
     export_value(&Value::from(text).to_string(), BTreeSet::new())
+}
+
+pub(crate) fn compile_data(bytes: &[u8]) -> Compiled {
+    export_value(&format!("{}.buffer", decode(bytes)), BTreeSet::new())
+}
+
+pub(crate) fn compile_wasm(name: &str, bytes: &[u8]) -> Result<Compiled, String> {
+    if !bytes.starts_with(b"\0asm\x01\0\0\0") {
+        return Err(format!("{name}: the file is not a module of WebAssembly; build it again"));
+    }
+    Ok(export_value(&format!("new WebAssembly.Module({})", decode(bytes)), BTreeSet::new()))
+}
+
+/// The expression for a `Uint8Array` with these bytes.
+fn decode(bytes: &[u8]) -> String {
+    format!("Uint8Array.fromBase64(\"{}\")", STANDARD.encode(bytes))
 }
 
 fn export_value(expression: &str, exports: BTreeSet<String>) -> Compiled {

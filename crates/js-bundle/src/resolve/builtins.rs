@@ -1,4 +1,4 @@
-//! The modules that are built into Node, and which of them the engine has.
+//! The modules that are built into Node, and which of them the snapshot engine has.
 
 /// Must match `NODE_MODULES` in the engine's `runtime/modules.js`.
 pub(crate) const ENGINE_MODULES: [&str; 7] = ["async_hooks", "buffer", "crypto", "events", "path", "process", "util"];
@@ -15,7 +15,19 @@ const NODE_MODULES: &str = "assert async_hooks buffer child_process cluster cons
     querystring readline repl stream string_decoder sys timers tls trace_events tty url util v8 vm wasi worker_threads \
     zlib";
 
-pub(super) fn is_engine_module(specifier: &str) -> bool {
+/// What Node also accepts without `node:`, although a package may have the first part as its name.
+const NODE_SUBPATHS: &str = "assert/strict dns/promises fs/promises inspector/promises path/posix path/win32 \
+    readline/promises stream/consumers stream/promises stream/web timers/promises util/types";
+
+/// Whether the engine `v8` has the module.
+pub(crate) fn is_v8_module(specifier: &str) -> bool {
+    let name = specifier.strip_prefix("node:").unwrap_or(specifier);
+    matches!(specifier, "cloudflare:node" | "cloudflare:workers" | "node:sqlite")
+        || is_node_module(name)
+        || NODE_SUBPATHS.split(' ').any(|subpath| subpath == name)
+}
+
+pub(crate) fn is_engine_module(specifier: &str) -> bool {
     specifier == "cloudflare:workers" || ENGINE_MODULES.contains(&specifier.strip_prefix("node:").unwrap_or(specifier))
 }
 

@@ -6,7 +6,8 @@ use oxc_ast::ast::{
 };
 use oxc_span::{GetSpan, Span};
 
-use super::{Edit, ImportedName, Request, RequestKind, visitor::Scanner};
+use super::{Edit, ImportedName, NamespaceSyntax, Request, RequestKind, visitor::Scanner};
+use crate::Engine;
 
 impl Scanner<'_> {
     pub(super) fn scan_declaration(&mut self, declaration: &ModuleDeclaration<'_>) {
@@ -16,6 +17,10 @@ impl Scanner<'_> {
                 let request = self.add_import(&export.source, export.with_clause.as_deref());
                 request.members = Some(Default::default());
                 request.is_star_export = export.exported.is_none();
+                request.namespace = export.exported.as_ref().map(|name| {
+                    let span = Span::new(export.span.start, export.source.span.start);
+                    (NamespaceSyntax::Export { span, name: name.name().to_string() }, export.source.span)
+                });
                 self.scan.exports.extend(export.exported.iter().map(|name| name.name().to_string()));
             }
             ModuleDeclaration::ExportFromDeclaration(export) => {
@@ -54,6 +59,9 @@ impl Scanner<'_> {
                 }
                 ImportDeclarationSpecifier::ImportNamespaceSpecifier(namespace) => {
                     request.members = Some(Default::default());
+                    let syntax =
+                        NamespaceSyntax::Import { span: namespace.span, name: namespace.local.name.to_string() };
+                    request.namespace = Some((syntax, import.source.span));
                     self.namespaces.extend(namespace.local.symbol_id.get().map(|symbol| (symbol, index)));
                 }
             }
@@ -61,9 +69,10 @@ impl Scanner<'_> {
     }
 
     fn add_import(&mut self, source: &StringLiteral<'_>, attributes: Option<&WithClause<'_>>) -> &mut Request {
-        // The engine does not know the older keyword. The extension decides the type of a file anyway.
-        if let Some(clause) = attributes.filter(|clause| clause.keyword == WithClauseKeyword::Assert) {
-            self.scan.edits.push(Edit { span: Span::new(source.span.end, clause.span.end), text: ";" });
+        // QuickJS does not know the older keyword, and V8 would expect a file of that type. The extension decides.
+        let is_v8 = self.build.engine == Engine::V8;
+        if let Some(clause) = attributes.filter(|clause| is_v8 || clause.keyword == WithClauseKeyword::Assert) {
+            self.scan.edits.push(Edit::new(Span::new(source.span.end, clause.span.end), ";"));
         }
         self.scan.requests.push_mut(Request::new(&source.value, source.span.start, RequestKind::Import))
     }

@@ -8,14 +8,19 @@ use oxc_ast::ast::{
 };
 use oxc_span::GetSpan;
 
-use super::ImportedName;
+use super::{ImportedName, NamedLocale};
 use crate::missing::{MissingGlobal, find_missing_global};
 
-/// The globals are only those that the engine lacks.
+/// The globals are only those that an engine lacks.
 #[derive(Default)]
 pub(crate) struct Features {
     /// Each with the offset of its first use.
     pub(crate) used_globals: Vec<(&'static MissingGlobal, u32)>,
+    /// Those that it uses whenever it is evaluated.
+    pub(crate) eager_globals: Vec<(&'static MissingGlobal, u32)>,
+    /// The members of `Intl` that it can do without.
+    pub(crate) intl_probes: Vec<ImportedName>,
+    pub(crate) locales: Vec<NamedLocale>,
     /// The module asks whether they exist.
     pub(crate) tested_globals: BTreeSet<&'static str>,
     pub(crate) assigned_globals: BTreeSet<&'static str>,
@@ -70,11 +75,12 @@ impl Features {
         }
     }
 
-    pub(super) fn note_use(&mut self, name: &str, offset: u32) {
-        if let Some(global) = find_missing_global(name)
-            && self.used_globals.iter().all(|(known, _)| known.name != name)
-        {
-            self.used_globals.push((global, offset));
+    pub(super) fn note_use(&mut self, name: &str, offset: u32, is_eager: bool) {
+        let Some(global) = find_missing_global(name) else { return };
+        for uses in [Some(&mut self.used_globals), is_eager.then_some(&mut self.eager_globals)].into_iter().flatten() {
+            if uses.iter().all(|(known, _)| known.name != name) {
+                uses.push((global, offset));
+            }
         }
     }
 

@@ -5,14 +5,18 @@ use std::collections::{HashMap, HashSet};
 use oxc_ast::ast::{
     AccessorProperty, ArrowFunctionExpression, AssignmentExpression, BinaryExpression, BinaryOperator, BindingPattern,
     CallExpression, ConditionalExpression, Decorator, Expression, Function, IdentifierReference, IfStatement,
-    ImportExpression, LogicalExpression, MemberExpression, NewExpression, SwitchCase, TemplateLiteral, TryStatement,
-    UnaryExpression, UnaryOperator, VariableDeclarator,
+    ImportExpression, LogicalExpression, MemberExpression, NewExpression, ObjectProperty, PropertyDefinition,
+    SwitchCase, TemplateLiteral, TryStatement, UnaryExpression, UnaryOperator, VariableDeclarator,
 };
 use oxc_ast_visit::{Visit, walk};
 use oxc_semantic::{ScopeFlags, Scoping, SymbolId};
 use oxc_span::{GetSpan, Span};
 
-use super::{ComputedRequest, Edit, Guard, Request, RequestKind, Scan, UnsupportedSyntax};
+use super::{ComputedRequest, Edit, Guard, NamespaceSyntax, Request, RequestKind, Scan, UnsupportedSyntax};
+use crate::{Engine, options::Build};
+
+/// Longer strings are not remembered as constants, which only matter as locales.
+const MAX_TAG_BYTES: usize = 48;
 
 const DECORATORS: &str = "standard decorators are not supported; TypeScript's earlier ones work in a .ts file with \
                           \"experimentalDecorators\": true in tsconfig.json";
@@ -23,6 +27,9 @@ pub(super) struct Scanner<'s> {
     pub(super) namespaces: HashMap<SymbolId, usize>,
     /// The offsets of calls whose result is exported as a whole.
     pub(super) star_requires: HashSet<u32>,
+    /// Variables that always hold the same short string.
+    pub(super) constants: HashMap<SymbolId, String>,
+    pub(super) build: Build<'s>,
     /// The index of the request of each `import()`, by its offset.
     dynamic_imports: HashMap<u32, usize>,
     scoping: &'s Scoping,
@@ -32,11 +39,13 @@ pub(super) struct Scanner<'s> {
 }
 
 impl<'s> Scanner<'s> {
-    pub(super) fn new(scoping: &'s Scoping, is_es_module: bool, is_package: bool) -> Self {
+    pub(super) fn new(scoping: &'s Scoping, is_es_module: bool, is_package: bool, build: Build<'s>) -> Self {
         Self {
             scan: Scan::default(),
             namespaces: HashMap::new(),
             star_requires: HashSet::new(),
+            constants: HashMap::new(),
+            build,
             dynamic_imports: HashMap::new(),
             scoping,
             guard: Guard::None,
@@ -63,11 +72,20 @@ impl<'s> Scanner<'s> {
         self.guard = outer;
     }
 
-    fn symbol(&self, identifier: &IdentifierReference<'_>) -> Option<SymbolId> {
-        self.scoping.get_reference(identifier.reference_id.get()?).symbol_id()
+    /// Notes the use of a global, unless its failure is expected.
+    pub(super) fn note_use(&mut self, name: &str, offset: u32) {
+        if self.guard != Guard::Try {
+            self.scan.features.note_use(name, offset, self.guard == Guard::None);
+        }
     }
 
-    fn is_global(&self, expression: &Expression<'_>, name: &str) -> bool {
+    /// `None` for a global, also if TypeScript declares it.
+    pub(super) fn symbol(&self, identifier: &IdentifierReference<'_>) -> Option<SymbolId> {
+        let symbol = self.scoping.get_reference(identifier.reference_id.get()?).symbol_id()?;
+        (!self.scoping.symbol_flags(symbol).is_ambient()).then_some(symbol)
+    }
+
+    pub(super) fn is_global(&self, expression: &Expression<'_>, name: &str) -> bool {
         matches!(expression, Expression::Identifier(id) if id.name == name && self.symbol(id).is_none())
     }
 
@@ -76,12 +94,6 @@ impl<'s> Scanner<'s> {
         let is_global_object =
             ["globalThis", "self", "global"].iter().any(|name| self.is_global(member.object(), name));
         member.static_property_name().filter(|_| is_global_object)
-    }
-
-    /// The full name of a member of `Intl`.
-    fn intl_member(&self, member: &MemberExpression<'_>) -> Option<String> {
-        let name = member.static_property_name().filter(|_| self.is_global(member.object(), "Intl"))?;
-        Some(format!("Intl.{name}"))
     }
 
     fn add_call_request(&mut self, argument: &Expression<'_>, kind: RequestKind) -> Option<&mut Request> {
@@ -128,7 +140,9 @@ impl<'s> Scanner<'s> {
 
     fn is_node_env(&self, expression: &Expression<'_>) -> bool {
         let process = object_of(expression, "NODE_ENV").and_then(|env| object_of(env, "env"));
-        self.is_package && process.is_some_and(|process| self.is_global(process, "process"))
+        self.is_package
+            && process.is_some_and(|process| self.is_global(process, "process"))
+            && self.find_definition(expression).is_none()
     }
 
     /// The value of a comparison of `process.env.NODE_ENV` with a string.
@@ -156,12 +170,26 @@ impl<'s> Scanner<'s> {
 
 impl<'a> Visit<'a> for Scanner<'_> {
     fn visit_expression(&mut self, expression: &Expression<'a>) {
+        if let Some(value) = self.find_definition(expression) {
+            return self.scan.edits.push(Edit::new(expression.span(), value));
+        }
         if self.is_node_env(expression) {
-            self.scan.edits.push(Edit { span: expression.span(), text: "\"production\"" });
-        } else if matches!(object_of(expression, "url"), Some(Expression::ImportMeta(_))) {
-            self.scan.edits.push(Edit { span: expression.span(), text: "\"file:///index\"" });
+            self.scan.edits.push(Edit::new(expression.span(), "\"production\""));
+        } else if matches!(object_of(expression, "url"), Some(Expression::ImportMeta(_)))
+            && self.build.engine == Engine::Snapshot
+        {
+            self.scan.edits.push(Edit::new(expression.span(), "\"file:///index\""));
         }
         walk::walk_expression(self, expression);
+    }
+
+    fn visit_object_property(&mut self, property: &ObjectProperty<'a>) {
+        if property.shorthand
+            && let (Some(name), Some(value)) = (property.key.static_name(), self.find_definition(&property.value))
+        {
+            return self.scan.edits.push(Edit::new(property.span, format!("{name}: {value}")));
+        }
+        walk::walk_object_property(self, property);
     }
 
     fn visit_identifier_reference(&mut self, identifier: &IdentifierReference<'a>) {
@@ -171,8 +199,8 @@ impl<'a> Visit<'a> for Scanner<'_> {
         self.scan.uses_commonjs_exports |= matches!(identifier.name.as_str(), "module" | "exports");
         self.scan.features.note_global(identifier.name.as_str());
         // Lowered decorators mention types, without a position.
-        if self.guard != Guard::Try && !identifier.span.is_empty() {
-            self.scan.features.note_use(identifier.name.as_str(), identifier.span.start);
+        if !identifier.span.is_empty() {
+            self.note_use(identifier.name.as_str(), identifier.span.start);
         }
     }
 
@@ -187,20 +215,25 @@ impl<'a> Visit<'a> for Scanner<'_> {
 
     fn visit_binary_expression(&mut self, binary: &BinaryExpression<'a>) {
         if let Some(name) = string_value(&binary.left).filter(|_| binary.operator == BinaryOperator::In) {
-            let owner = if self.is_global(&binary.right, "Intl") { "Intl." } else { "" };
-            self.scan.features.note_test(&format!("{owner}{name}"));
+            if self.is_global(&binary.right, "Intl") {
+                self.note_intl_probe(&format!("Intl.{name}"), binary.span.start);
+            } else {
+                self.scan.features.note_test(name);
+            }
         }
         walk::walk_binary_expression(self, binary);
     }
 
     /// A member of `Intl` is used by `new`. Any other mention tests for it.
     fn visit_new_expression(&mut self, new: &NewExpression<'a>) {
+        self.scan_locale(&new.callee, &new.arguments);
         let Some(name) = new.callee.as_member_expression().and_then(|member| self.intl_member(member)) else {
             return walk::walk_new_expression(self, new);
         };
-        if self.guard != Guard::Try {
-            self.scan.features.note_use(&name, new.span.start);
+        if self.guard == Guard::Try {
+            self.note_intl_probe(&name, new.span.start);
         }
+        self.note_use(&name, new.span.start);
         self.visit_arguments(&new.arguments);
     }
 
@@ -219,7 +252,12 @@ impl<'a> Visit<'a> for Scanner<'_> {
         if self.is_origin_fetch(call) {
             self.scan.features.origin_fetch.get_or_insert(call.span.start);
         }
+        // Builds copy it into a variable, which bundlers number.
+        if !call.optional && call.callee_name().is_some_and(|name| name.starts_with("getBuiltinModule")) {
+            self.note_use("process.getBuiltinModule", call.span.start);
+        }
         self.scan.features.note_call(call);
+        self.scan_intl_call(call);
         walk::walk_call_expression(self, call);
     }
 
@@ -229,8 +267,13 @@ impl<'a> Visit<'a> for Scanner<'_> {
     }
 
     fn visit_import_expression(&mut self, import: &ImportExpression<'a>) {
-        if self.add_call_request(&import.source, RequestKind::DynamicImport).is_some() {
+        if let Some(request) = self.add_call_request(&import.source, RequestKind::DynamicImport) {
+            request.namespace =
+                Some((NamespaceSyntax::Call { end: Span::empty(import.span.end) }, import.source.span()));
             self.dynamic_imports.insert(import.span.start, self.scan.requests.len() - 1);
+        }
+        if let Some(options) = import.options.as_ref().filter(|_| self.build.engine == Engine::V8) {
+            self.scan.edits.push(Edit::new(options.span(), "{}"));
         }
         walk::walk_import_expression(self, import);
     }
@@ -242,6 +285,9 @@ impl<'a> Visit<'a> for Scanner<'_> {
         if let Some(name) = assignment.left.as_member_expression().and_then(|member| self.global_property(member)) {
             self.scan.features.note_assignment(name);
         }
+        if let Some(name) = assignment.left.as_member_expression().and_then(|member| self.intl_member(member)) {
+            self.scan.features.note_assignment(&name);
+        }
         walk::walk_assignment_expression(self, assignment);
     }
 
@@ -252,7 +298,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
             self.scan.features.note_test(name);
         }
         if let Some(name) = self.intl_member(member) {
-            self.scan.features.note_test(&name);
+            self.note_intl_probe(&name, member.span().start);
         }
         if let Some(request) = self.find_namespace(member.object()) {
             self.add_members(request, member.static_property_name().map(|name| name.to_string()));
@@ -265,6 +311,12 @@ impl<'a> Visit<'a> for Scanner<'_> {
             for name in pattern.properties.iter().filter_map(|property| property.key.static_name()) {
                 self.scan.features.note_variable(value, &name);
             }
+        }
+        if let BindingPattern::BindingIdentifier(id) = &variable.id
+            && let Some(symbol) = id.symbol_id.get().filter(|symbol| !self.scoping.symbol_is_mutated(*symbol))
+            && let Some(text) = variable.init.as_ref().and_then(string_value).filter(|it| it.len() <= MAX_TAG_BYTES)
+        {
+            self.constants.insert(symbol, text.to_owned());
         }
         let Some(request) = variable.init.as_ref().and_then(|value| self.find_namespace(value)) else { return };
         match &variable.id {
@@ -316,6 +368,11 @@ impl<'a> Visit<'a> for Scanner<'_> {
 
     fn visit_arrow_function_expression(&mut self, function: &ArrowFunctionExpression<'a>) {
         self.guarded(Guard::Condition, |this| walk::walk_arrow_function_expression(this, function));
+    }
+
+    fn visit_property_definition(&mut self, property: &PropertyDefinition<'a>) {
+        let guard = if property.r#static { Guard::None } else { Guard::Condition };
+        self.guarded(guard, |this| walk::walk_property_definition(this, property));
     }
 
     fn visit_decorator(&mut self, decorator: &Decorator<'a>) {

@@ -53,7 +53,7 @@ fn imports_that_cannot_work_are_reported_together() {
     let expected = [
         "`npm install @s/p`",
         "no such file",
-        "Node program",
+        "engine = \"v8\"",
         "cloudflare:workers",
         "URLs",
         "WebAssembly",
@@ -78,7 +78,7 @@ fn a_builtin_in_a_package_shows_the_chain_of_importers() {
         ("node_modules/q/index.js", "\nrequire('fs/promises')"),
     ]);
     let chain = "imported by node_modules/p/index.js:1\n    imported by index.js:2";
-    assert_contains(&project.error(), &["node_modules/q/index.js:2:9", "\"fs/promises\"", "\"nodejs\"", chain]);
+    assert_contains(&project.error(), &["node_modules/q/index.js:2:9", "\"fs/promises\"", "\"v8\"", chain]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn a_missing_global_is_reported_once_unless_the_code_expects_its_absence() {
         ("index.ts", entry),
         ("tested.js", "typeof WebAssembly && WebAssembly.a; 'Deno' in self && Deno.a; self.Atomics && Atomics.a"),
         ("polyfill.js", "globalThis.URLPattern ??= class {}"),
-        ("node_modules/p/index.js", "new Intl.Segmenter(); localStorage.a;\nnew WebSocketPair()"),
+        ("node_modules/p/index.js", "() => new Intl.Segmenter(); localStorage.a;\nnew WebSocketPair()"),
     ]);
     let warnings = project.bundle().warnings;
     assert_eq!(warnings.len(), 2, "{warnings:#?}");
@@ -90,7 +90,7 @@ fn a_request_that_is_passed_on_is_located() {
 fn http_is_only_a_server_for_a_handler() {
     let server = "import { createServer } from 'node:http'; createServer().listen(80);";
     let error = Project::new(&[("index.js", &format!("{server} export default {{}}"))]).error();
-    assert_contains(&error, &["index.js:1:30: cannot import \"node:http\"", "nodejs"]);
+    assert_contains(&error, &["index.js:1:30: cannot import \"node:http\"", "v8"]);
 
     let handler = "import { httpServerHandler } from 'cloudflare:node'; export default httpServerHandler(80);";
     assert_eq!(Project::new(&[("index.js", &format!("{server}{handler}"))]).bundle().warnings, [""; 0]);

@@ -1,6 +1,6 @@
-// `Intl.Collator`, with the order of `localeCompare`, which is that of English.
+// `Intl.Collator`, with the order of `localeCompare`.
 
-import { localeCompare } from "../runtime/collation.js";
+import { hasOrder, localeCompare } from "../runtime/collation.js";
 import { resolveLocale, supportedLocalesOf } from "./locales.js";
 import { readChoice, toOptions } from "./options.js";
 
@@ -15,7 +15,7 @@ export class Collator {
    */
   constructor(locales = undefined, options = undefined) {
     const given = toOptions(options);
-    const locale = resolveLocale(locales, given, isEnglish);
+    const locale = resolveLocale(locales, given, hasOrder);
     if (given.ignorePunctuation) throw new RangeError("the option ignorePunctuation is not available");
     this.#options = {
       locale: locale.tag,
@@ -30,7 +30,8 @@ export class Collator {
 
   get compare() {
     const options = /** @type {Intl.CollatorOptions} */ (this.#options);
-    this.#compare ??= (left, right) => localeCompare.call(left, right, undefined, options);
+    const [language] = this.#options.locale.split("-");
+    this.#compare ??= (left, right) => localeCompare.call(left, right, language, options);
     return this.#compare;
   }
 
@@ -40,11 +41,6 @@ export class Collator {
 
   /** @param {unknown} [locales] */
   static supportedLocalesOf(locales) {
-    return supportedLocalesOf(locales).filter(isEnglish);
+    return supportedLocalesOf(locales).filter(hasOrder);
   }
-}
-
-/** @param {string} tag */
-function isEnglish(tag) {
-  return tag.split("-")[0] === "en";
 }

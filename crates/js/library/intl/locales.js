@@ -16,6 +16,18 @@ const LANGUAGE_TAG = new RegExp(`^(${LANGUAGE})((?:-[a-wyz\\d](?:-[a-z\\d]{2,8})
 
 const ALIASES = { no: "nb-NO", "zh-Hans": "zh-CN", "zh-Hans-CN": "zh-CN", "zh-Hant": "zh-TW", "zh-Hant-TW": "zh-TW" };
 
+/** Regions whose dates and numbers are closer to those of this locale than to their language's. The first applies. */
+const RELATIVES = Object.entries({
+  "en-US": /^en-(AS|BI|GU|MH|MP|PH|PR|UM|VI)\b/,
+  "en-AU": /^en-(NZ|001)\b/,
+  "en-CA": /^en-(JP|SE|ZA)\b/,
+  "en-GB": /^en-([A-Z]{2}|150)\b/,
+  "de-CH": /^de-LI\b/,
+  "es-MX": /^es-(BR|BZ|CU|DO|GT|HN|NI|PA|PE|PR|SV|US|419)\b/,
+  "pt-PT": /^pt-[A-Z]{2}\b/,
+  "zh-TW": /^zh-(HK|MO)\b/,
+});
+
 /** @type {Map<string, number>} */
 const AVAILABLE = new Map();
 for (const [index, tag] of LOCALES.entries()) {
@@ -55,12 +67,15 @@ function canonicalize(tag) {
 }
 
 /**
- * The lookup of BCP 47: the longest available prefix.
+ * The lookup of BCP 47: the longest available prefix, or else a relative of its region.
  * @param {string} tag
  * @returns {string | undefined}
  */
 function findAvailable(tag) {
   if (AVAILABLE.has(tag)) return tag;
+  const isRegional = tag.split("-").length === 2;
+  const relative = isRegional && RELATIVES.find(([, regions]) => regions.test(tag));
+  if (relative) return relative[0];
   return tag.includes("-") ? findAvailable(tag.slice(0, tag.lastIndexOf("-"))) : undefined;
 }
 
@@ -100,7 +115,7 @@ function readKeywords(tag) {
  * @param {string} requested
  * @param {string} used
  */
-function reportFallback(requested, used) {
+export function reportFallback(requested, used) {
   if (hasReportedFallback) return;
   hasReportedFallback = true;
   host.print(`Intl: the locale ${requested} is not available, so ${used} is used`, true);

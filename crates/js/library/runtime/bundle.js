@@ -18,6 +18,7 @@
  * @typedef {object} Program
  * @property {string} entry The name of its first module.
  * @property {boolean} [standardOrder] Whether cycles run in the order of the standard. Early bundles lack this.
+ * @property {{ engine: string, reason: string }} [onlyOn] Set if the other engine cannot run it.
  * @property {boolean} [isServiceWorker] Whether it adds listeners instead of exporting handlers.
  */
 
@@ -49,6 +50,9 @@ export function openArtifact(artifact) {
   const bundle = JSON.parse(artifact);
   if (bundle["onrush-bundle"] !== FORMAT_VERSION) {
     throw new Error("the bundle was written by a newer onrush: upgrade the cluster, or deploy with its version");
+  }
+  if (bundle.onlyOn?.engine === "v8") {
+    throw new Error(`${bundle.onlyOn.reason}, which the snapshot engine lacks: set engine = "v8"`);
   }
   for (const module of bundle.modules) modules.set(module.name, module);
   return bundle;

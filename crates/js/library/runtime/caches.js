@@ -1,15 +1,9 @@
-// `caches`, as on Workers. The node keeps the responses (`cache_api.rs` in `onrush-wasm`), and decides how long.
+// `caches`, as on Workers. The node keeps the responses (`http_api.rs` in `onrush-cache`), and decides how long.
 
-import { concatenate } from "../web/blob/bytes.js";
-import { Body, toReader } from "../web/fetch/body.js";
 import { deleteHeader, getHeader, setHeader } from "../web/fetch/header-list.js";
-import { usableBodyOf } from "../web/fetch/message.js";
-import { findState, headerListOf } from "../web/fetch/request.js";
-import { toRequestUrl } from "../web/fetch/request-init.js";
-import { createResponse, isNullBodyStatus, isResponse, stateOf } from "../web/fetch/response.js";
-import { STATUS_TEXTS } from "../web/fetch/status-text.js";
 import { defineInterface, refuseConstruction, toDictionary } from "../web/idl.js";
 import { sendSmall } from "./env/small-request.js";
+import { createStoredResponse, describeRequest, describeResponse } from "./transport.js";
 
 /** @typedef {import("../host-api").HeaderList} HeaderList */
 /** @typedef {{ method: string, url: string, list: HeaderList }} CacheKey */
@@ -41,15 +35,13 @@ export class Cache {
    * @param {unknown} [options]
    */
   async match(request, options = undefined) {
-    const key = toCacheKey(request);
+    const key = describeRequest(request);
     if (!isMatchable(key, options)) return undefined;
 
     const sent = key.list.slice();
     deleteHeader(sent, "content-length");
     return sendSmall("GET", this.#pathOf(key), sent, null, (status, content, list) => {
-      if (getHeader(list, "age") === null) return undefined;
-      const body = isNullBodyStatus(status) ? null : new Body(content);
-      return createResponse({ status, statusText: STATUS_TEXTS[status], list, body, isImmutable: true });
+      return getHeader(list, "age") === null ? undefined : createStoredResponse(status, list, content);
     });
   }
 
@@ -58,19 +50,17 @@ export class Cache {
    * @param {unknown} response
    */
   async put(request, response) {
-    const key = toCacheKey(request);
+    const key = describeRequest(request);
     if (key.method !== "GET") throw new TypeError(`cannot cache the response to a ${key.method} request; expected GET`);
-    if (!isResponse(response)) throw new TypeError("invalid second argument of put: expected a Response");
-    const state = stateOf(response);
+    const state = describeResponse(response);
+    if (!state) throw new TypeError("invalid second argument of put: expected a Response");
     const list = describeExchange(key, state);
 
-    const content = await readContent(usableBodyOf(state)?.take() ?? "");
-    if (content === undefined) {
-      await this.delete(key.url);
-      return;
-    }
-    setHeader(list, "content-length", `${content.length}`);
-    await sendSmall("PUT", this.#pathOf(key), list, content.length > 0 ? content : null, () => {});
+    const content = await state.read(MAX_BODY_BYTES);
+    // The node then only removes its earlier response.
+    if (content === undefined) setHeader(list, "cache-control", "no-store");
+    setHeader(list, "content-length", `${content?.length ?? 0}`);
+    await sendSmall("PUT", this.#pathOf(key), list, content?.length ? content : null, () => {});
   }
 
   /**
@@ -78,13 +68,14 @@ export class Cache {
    * @param {unknown} [options]
    */
   async delete(request, options = undefined) {
-    const key = toCacheKey(request);
+    const key = describeRequest(request);
     return isMatchable(key, options) && sendSmall("DELETE", this.#pathOf(key), [], null, (status) => status === 204);
   }
 
   /** @param {CacheKey} key */
   #pathOf({ url }) {
-    return `cache?${encodeURIComponent(JSON.stringify([this.#name, url.split("#", 1)[0]]))}`;
+    const name = this.#name === null ? "" : `&name=${encodeURIComponent(this.#name.toWellFormed())}`;
+    return `cache?url=${encodeURIComponent(url.split("#", 1)[0])}${name}`;
   }
 }
 defineInterface(Cache);
@@ -111,17 +102,6 @@ defineInterface(CacheStorage);
 export const caches = Object.create(CacheStorage.prototype);
 
 /**
- * Leaves the body of a request unused.
- * @param {unknown} request
- * @returns {CacheKey}
- */
-function toCacheKey(request) {
-  const state = findState(request);
-  if (!state) return { method: "GET", url: toRequestUrl(request), list: [] };
-  return { method: state.method, url: state.url, list: headerListOf(state) };
-}
-
-/**
  * @param {CacheKey} key
  * @param {unknown} options
  */
@@ -135,7 +115,7 @@ function isMatchable(key, options) {
 /**
  * The response's headers, its status, and the request's headers that it varies by.
  * @param {CacheKey} key
- * @param {import("../web/fetch/response.js").ResponseState} response
+ * @param {{ status: number, list: HeaderList }} response
  * @returns {HeaderList}
  */
 function describeExchange(key, { status, list }) {
@@ -149,23 +129,4 @@ function describeExchange(key, { status, list }) {
     if (index % 2 === 0 && names.includes(name)) described.push(REQUEST_HEADER_PREFIX + name, key.list[index + 1]);
   }
   return described;
-}
-
-/**
- * Undefined if the body is too large for the cache.
- * @param {ReturnType<Body["take"]>} source
- */
-async function readContent(source) {
-  const reader = toReader(source);
-  const chunks = [];
-  let size = 0;
-  for (let chunk = await reader.read(); chunk !== null; chunk = await reader.read()) {
-    chunks.push(chunk);
-    size += chunk.length;
-    if (size > MAX_BODY_BYTES) {
-      reader.cancel();
-      return undefined;
-    }
-  }
-  return concatenate(chunks);
 }

@@ -2,30 +2,30 @@
 
 import { host } from "../host.js";
 import { console } from "../web/console.js";
-import { Request } from "../web/fetch/request.js";
+import { findState } from "../web/fetch/request.js";
 import { resetRequestLimit } from "../web/fetch/request-limit.js";
-import { outliveClient } from "./env/platform.js";
-import { restoreServiceUrl } from "./env/service.js";
-import { createEnv } from "./env.js";
+import { networkError } from "../web/fetch/transport.js";
+import { cacheControl } from "./cache-purge.js";
 import { isResponse, receiveRequest, sendResponse } from "./exchange.js";
-import { originServer, readOriginServer, setOwnOrigin } from "./origin-server.js";
-import { isQueueMessage, runQueue } from "./queue-consumer.js";
-import { findScheduledEvent, runScheduled } from "./scheduled.js";
-import { defineServiceWorkerGlobals, findListeners } from "./service-worker.js";
-import { settings } from "./settings.js";
-import { summarizeException } from "./stack-trace.js";
+import {
+  adaptToWorker,
+  describeUncaught,
+  describeWrongResult,
+  env,
+  findHandlers,
+  NO_FETCH,
+  runInBackground,
+} from "./handlers.js";
+import { originServer, setOwnUrl } from "./origin-server.js";
+import { STATE_URL, settings } from "./settings.js";
 import { reportRejections } from "./uncaught.js";
 
-/** @typedef {(input: unknown, env: object, context: object) => unknown} Handler */
-/** @typedef {{ fetch?: Handler, scheduled?: Handler, queue?: Handler }} Handlers */
-
-const EXAMPLE = 'export default { fetch: (request) => new Response("hello") }';
+/** @typedef {import("./handlers.js").Handlers} Handlers */
 
 /** @type {Handlers | undefined} */
 export let handlers;
 /** The entry, if calls have to evaluate it. */
 let deferredEntry = "";
-export let env = {};
 
 /** The handler with its response, and each promise of `waitUntil`. */
 let pendingTasks = 0;
@@ -36,6 +36,10 @@ let outlivesClient = false;
 class ExecutionContext {
   /** No caller can set any. */
   props = {};
+
+  get cache() {
+    return cacheControl;
+  }
 
   /** @param {unknown} promise */
   waitUntil(promise) {
@@ -60,20 +64,18 @@ const context = new ExecutionContext();
  */
 export let currentContext = context;
 
-/**
- * Creates what all calls have in common.
- * @param {import("./bundle.js").Program} program
- */
-export function prepareCalls({ isServiceWorker }) {
-  env = createEnv();
-  readOriginServer();
-  if (isServiceWorker) defineServiceWorkerGlobals(env);
-  if (!settings.isWorker) return;
+/** Asks the node not to end the call when its client goes away. The node acts on this request as it is started. */
+function outliveClient() {
+  for (const handle of host.startRequest("POST", `${STATE_URL}/wait-until`, [])) host.close(handle);
+}
 
-  // Workers count on this object, although each of its properties may be missing.
-  Object.defineProperty(Request.prototype, "cf", { value: Object.freeze({}), writable: true });
-  // By this name, libraries such as Hono know that variables are in `env`.
-  Reflect.set(Reflect.get(globalThis, "navigator"), "userAgent", "Cloudflare-Workers");
+/**
+ * Called by the engine for a request of a binding that has no response.
+ * @param {string} reason
+ * @returns {never}
+ */
+export function throwStateFailure(reason) {
+  throw networkError(STATE_URL, reason);
 }
 
 /** @param {string} entry */
@@ -86,20 +88,7 @@ export function deferHandlers(entry) {
  * @param {string} name
  */
 export function useHandlers(namespace, name) {
-  handlers = findListeners();
-  if (handlers) return;
-
-  if (!("default" in namespace)) throw new TypeError(`${name}:1: no default export; expected: ${EXAMPLE}`);
-  const exported = /** @type {Handlers | Handler | undefined} */ (namespace.default);
-  if (typeof exported === "function" && !("fetch" in exported) && exported.prototype?.fetch) {
-    throw new TypeError(`${name}:1: the default export is a class; export an instance of it`);
-  }
-  const found = typeof exported === "function" && !("fetch" in exported) ? { fetch: exported } : exported;
-  const { fetch, scheduled, queue } = /** @type {Handlers} */ (found ?? {});
-  if (typeof fetch !== "function" && typeof scheduled !== "function" && typeof queue !== "function") {
-    throw new TypeError(`${name}:1: the default export has no method fetch, scheduled or queue; expected: ${EXAMPLE}`);
-  }
-  handlers = /** @type {Handlers} */ (found);
+  handlers = findHandlers(namespace, name);
 }
 
 /**
@@ -150,43 +139,18 @@ async function evaluateAndDispatch(method, url) {
  */
 function dispatch(target, method, url) {
   const request = receiveRequest(method, url);
-  const event = target.scheduled && findScheduledEvent(request);
-  if (event) return runScheduled(event, (ownContext) => target.scheduled?.(event, env, enter(ownContext)));
-  if (typeof target.queue === "function" && isQueueMessage(request)) {
-    return runQueue(request, (batch, ownContext) => target.queue?.(batch, env, enter(ownContext)));
-  }
-  if (!target.fetch) {
-    host.failCall("the function has no method fetch, and this call does not come from its schedule or queue");
-    return undefined;
-  }
+  const work = target.scheduled || target.queue ? runInBackground(target, request, enter) : undefined;
+  if (work) return work;
+  if (!target.fetch) return void host.failCall(NO_FETCH);
 
-  if (settings.isWorker) {
-    setClientAddress(request.headers);
-    restoreServiceUrl(request);
-  }
-  if (originServer !== "") setOwnOrigin(request.url);
+  const serviceUrl = settings.isWorker && adaptToWorker(request);
+  if (serviceUrl) Object.assign(findState(request) ?? {}, { url: serviceUrl });
+  if (originServer !== "") setOwnUrl(request.url);
   const result = target.fetch(request, env, context);
   if (isResponse(result)) return sendResponse(result, method);
   return Promise.resolve(result).then((response) => {
-    if (isResponse(response)) return sendResponse(response, method);
-    const actual = response === undefined || response === null ? response : `a value of type ${typeof response}`;
-    return host.failCall(`the handler returned ${actual}; expected a Response`);
+    return isResponse(response) ? sendResponse(response, method) : host.failCall(describeWrongResult(response));
   });
-}
-
-/**
- * Workers trust this header, so a client must not be able to choose it.
- * @param {Headers} headers
- */
-function setClientAddress(headers) {
-  const address = findClientAddress(headers);
-  if (address) headers.set("cf-connecting-ip", address);
-  else headers.delete("cf-connecting-ip");
-}
-
-/** @param {Headers} headers */
-export function findClientAddress(headers) {
-  return headers.get("x-onrush-client-address") ?? headers.get("x-forwarded-for")?.split(",").at(-1)?.trim();
 }
 
 /**
@@ -201,7 +165,7 @@ export function enter(ownContext) {
 /** @param {unknown} error */
 function fail(error) {
   console.error("uncaught exception:", error);
-  host.failCall(`uncaught ${summarizeException(error)}; the function's log has the message`);
+  host.failCall(describeUncaught(error));
   finishResponse();
 }
 

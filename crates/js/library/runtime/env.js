@@ -3,6 +3,7 @@
 import { createAssets } from "./env/assets.js";
 import { createChannel } from "./env/channel.js";
 import { createDatabase } from "./env/database.js";
+import { createImages } from "./env/images.js";
 import { createKvNamespace } from "./env/kv-namespace.js";
 import { createNamedBindings, withoutNamed } from "./env/named-bindings.js";
 import { createQueue } from "./env/queue.js";
@@ -10,6 +11,7 @@ import { createR2Bucket } from "./env/r2-bucket.js";
 import { createService } from "./env/service.js";
 import { createWorkflow } from "./env/workflow.js";
 import { defineVariables, settings } from "./settings.js";
+import { withCallers } from "./stack-trace.js";
 
 /** @typedef {{ name: string, owner: string, methods: object }} Binding `owner` names the manifest's entry. */
 
@@ -24,7 +26,7 @@ export function createEnv() {
     if (Object.hasOwn(env, name)) {
       throw nameClash(name, bindings[0].owner, settings.secrets.includes(name) ? "a secret" : "a variable");
     }
-    env[name] = mergeBindings(bindings);
+    env[name] = withCallers(mergeBindings(bindings));
   }
   return Object.assign(env, createNamedBindings());
 }
@@ -56,7 +58,8 @@ function listBindings() {
     methods: createDatabase(name),
   }));
   const assets = settings.hasAssets ? [{ name: "ASSETS", owner: "the assets", methods: createAssets() }] : [];
-  return [...stores, ...functions, ...workflows, ...channels, ...databases, ...assets];
+  const images = settings.hasPictures ? [{ name: "IMAGES", owner: "the pictures", methods: createImages() }] : [];
+  return [...stores, ...functions, ...workflows, ...channels, ...databases, ...assets, ...images];
 }
 
 /**

@@ -6,11 +6,12 @@
 
 import { host } from "../host.js";
 import { modules, openArtifact } from "./bundle.js";
-import { deferHandlers, prepareCalls, useHandlers } from "./call.js";
+import { deferHandlers, useHandlers } from "./call.js";
+import { prepareCalls } from "./handlers.js";
 import { cyclesLastOrder, evaluationOrder } from "./module-order.js";
 import { compileModules } from "./modules.js";
 import { buildRouters, watchRouters } from "./routers.js";
-import { applySettings } from "./settings.js";
+import { applySettings, settings } from "./settings.js";
 import { describeException } from "./stack-trace.js";
 import { runWarmUp } from "./warm-up.js";
 
@@ -56,11 +57,13 @@ const ACTIONS = {
 export function loadProgram(input) {
   try {
     const [hintsLine, settingsLine] = input.split("\n", 2);
-    const { warmUp = [], ...settings } = JSON.parse(settingsLine);
-    applySettings(settings);
+    const { warmUp = [], ...given } = JSON.parse(settingsLine);
+    applySettings(given);
     const program = openArtifact(input.slice(hintsLine.length + settingsLine.length + 2));
     compileModules();
     prepareCalls(program);
+    // By this sign of a runtime with only Web APIs, libraries such as Hono know that variables are in `process.env`.
+    if (!settings.isWorker) Reflect.set(globalThis, "EdgeRuntime", "onrush");
 
     const attempt = planAttempt(program, warmUp, JSON.parse(hintsLine));
     const obstacle = evaluateModules(attempt) ?? sendRequests(attempt);

@@ -158,7 +158,7 @@ function nodeModuleName(importer, specifier, code) {
   const available = [...NODE_MODULES.keys()].join(", ");
   const message =
     `${importer} imports "${specifier}", which is not part of the deploy. Of Node's modules, only ${available} ` +
-    'exist; code that needs others runs as a Node program (runtime = "nodejs")';
+    'exist on this engine; for others, set engine = "v8"';
   throw Object.assign(new Error(message), { code });
 }
 

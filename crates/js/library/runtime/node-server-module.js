@@ -3,7 +3,7 @@
 import { IncomingMessage } from "../node/http/incoming-message.js";
 import { Server, servers } from "../node/http/server.js";
 import { ServerResponse } from "../node/http/server-response.js";
-import { findClientAddress } from "./call.js";
+import { findClientAddress } from "./handlers.js";
 
 /** @typedef {number | { port?: number | string } | Server} Target */
 

@@ -1,6 +1,6 @@
 // The earlier syntax of Workers: a script adds listeners instead of exporting handlers, and its bindings are globals.
 
-/** @typedef {import("./call.js").Handlers} Handlers */
+/** @typedef {import("./handlers.js").Handlers} Handlers */
 /** @typedef {{ waitUntil(work: unknown): void }} CallContext */
 /** @typedef {((event: object) => unknown) | { handleEvent(event: object): unknown }} Listener */
 

@@ -1,4 +1,4 @@
-// The function's settings, as far as they are in its snapshot (`src/settings.rs`).
+// The function's settings, as far as its script sees them (`src/settings.rs`).
 
 import { host } from "../host.js";
 
@@ -12,6 +12,7 @@ import { host } from "../host.js";
  * @property {string[]} channels
  * @property {string[]} databases
  * @property {boolean} hasAssets
+ * @property {boolean} hasPictures
  * @property {boolean} isWorker Whether the variable `WORKER_BINDINGS` is set, as for each project with a Wrangler file.
  * @property {Record<string, NamedBinding | null>} bindings From the variable `WORKER_BINDINGS`; null hides a variable.
  */
@@ -28,6 +29,8 @@ import { host } from "../host.js";
  * @property {unknown} [json]
  */
 
+/** As in `onrush-wasm`. */
+export const STATE_URL = "http://state.onrush.internal/v1";
 export const STATE_URL_VARIABLE = "ONRUSH_STATE_URL";
 
 /**
@@ -43,6 +46,7 @@ export const settings = {
   channels: [],
   databases: [],
   hasAssets: false,
+  hasPictures: false,
   isWorker: false,
   bindings: {},
 };
@@ -74,9 +78,11 @@ export function applySettings(given) {
  * @returns {T}
  */
 export function defineVariables(target) {
-  const { variables, secrets, stores, calls, workflows, channels, databases, hasAssets } = settings;
-  const hasStateUrl = hasAssets || [stores, calls, workflows, channels, databases].some((names) => names.length > 0);
-  for (const name of hasStateUrl ? [...secrets, STATE_URL_VARIABLE] : secrets) {
+  const { variables, secrets, stores, calls, workflows, channels, databases, hasAssets, hasPictures } = settings;
+  const hasLists = [stores, calls, workflows, channels, databases].some((names) => names.length > 0);
+  const hasStateUrl = hasAssets || hasPictures || hasLists;
+  if (hasStateUrl) defineValue(target, STATE_URL_VARIABLE, STATE_URL);
+  for (const name of secrets) {
     Object.defineProperty(target, name, {
       get: () => host.variable(name),
       set: (value) => defineValue(target, name, value),

@@ -6,23 +6,31 @@ import { COMMONJS_PREFIX, modules } from "./bundle.js";
 /**
  * @typedef {object} CallSite
  * @property {() => string | null} getFileName
+ * @property {() => string | null} [getScriptNameOrSourceURL] Only in V8, where code from `eval` has no file name.
+ * @property {() => boolean} [isAsync] Only in V8.
  * @property {() => string | null} getFunctionName
  * @property {() => number} getLineNumber
  * @property {() => number} getColumnNumber
  */
 
-const LIBRARY_PREFIX = "onrush:";
+/** A frame of the library, or of Deno. The program's own files are never shown as URLs. */
+const LIBRARY_FRAME = /(?: |\()(?:onrush|ext|node|file):/;
+const FRAME = /\n {4}at .*/g;
 const BRACE_OR_LOOP = /[{}]|\b(?:do(?=\s*\{)|(?:for|while)(?=\s*\())/g;
+
+/** Set while an error is created only for its frames. */
+let isCapturing = false;
 
 /**
  * `Error.prepareStackTrace`. Frames outside of the program's modules are shown only if there are no others.
  * @param {Error} error
  * @param {CallSite[]} sites
- * @returns {string}
+ * @returns {string | CallSite[]}
  */
 export function formatStack(error, sites) {
-  const withFile = sites.filter((site) => site.getFileName());
-  const own = withFile.filter((site) => modules.has(site.getFileName() ?? ""));
+  if (isCapturing) return sites;
+  const withFile = sites.filter(fileOf);
+  const own = withFile.filter((site) => modules.has(fileOf(site)));
   const frames = (own.length > 0 ? own : withFile).map(formatFrame).join("");
   // The interruption of a top level cannot be caught, so this is the only place that learns where it was.
   if (host.isStopping()) {
@@ -34,6 +42,66 @@ export function formatStack(error, sites) {
 }
 
 /**
+ * Gives the errors of an asynchronous function the frames of its caller, which are gone when a request fails.
+ * @template {Function} Operation
+ * @param {Operation} operation
+ * @returns {Operation}
+ */
+export function withCaller(operation) {
+  /** @this {unknown} */
+  function traced(/** @type {unknown[]} */ ...parameters) {
+    const result = Reflect.apply(operation, this, parameters);
+    if (!(result instanceof Promise)) return result;
+    // Formatting would cost more than a read of a key.
+    isCapturing = true;
+    const origin = new Error();
+    isCapturing = false;
+    return result.catch((error) => {
+      if (error instanceof Error && listOwnFrames(error.stack).every(isAwaiting)) addFrames(error, origin);
+      throw error;
+    });
+  }
+  const { name, length } = operation;
+  return /** @type {never} */ (Object.defineProperties(traced, { name: { value: name }, length: { value: length } }));
+}
+
+/**
+ * Applies `withCaller` to each method of a binding.
+ * @template {{}} Binding
+ * @param {Binding} binding
+ */
+export function withCallers(binding) {
+  for (const [name, value] of Object.entries(binding)) {
+    if (typeof value === "function") Reflect.set(binding, name, withCaller(value));
+  }
+  return binding;
+}
+
+/**
+ * @param {Error} error
+ * @param {Error} origin
+ */
+function addFrames(error, origin) {
+  const frames = listOwnFrames(Array.isArray(origin.stack) ? formatStack(origin, origin.stack) : origin.stack);
+  if (frames.length > 0) Reflect.set(error, "stack", `${Error.prototype.toString.call(error)}${frames.join("")}`);
+}
+
+/** @param {unknown} stack */
+function listOwnFrames(stack) {
+  return (String(stack).match(FRAME) ?? []).filter((frame) => !LIBRARY_FRAME.test(frame));
+}
+
+/** @param {string} frame */
+function isAwaiting(frame) {
+  return frame.includes(" at async ");
+}
+
+/** @param {CallSite} site */
+function fileOf(site) {
+  return site.getScriptNameOrSourceURL?.() ?? site.getFileName() ?? "";
+}
+
+/**
  * The text of any thrown value, with the frames of the program.
  * @param {unknown} thrown
  * @returns {string}
@@ -41,8 +109,7 @@ export function formatStack(error, sites) {
 export function describeException(thrown) {
   try {
     if (!(thrown instanceof Error)) return `uncaught ${JSON.stringify(thrown) ?? String(thrown)}`;
-    const frames = String(thrown.stack ?? "").match(/\n {4}at .*/g) ?? [];
-    return `${thrown}${frames.filter((frame) => !frame.includes(LIBRARY_PREFIX)).join("")}`;
+    return `${thrown}${listOwnFrames(thrown.stack).join("")}`;
   } catch {
     return "uncaught value that cannot be shown";
   }
@@ -55,7 +122,7 @@ export function describeException(thrown) {
  */
 export function summarizeException(thrown) {
   if (!(thrown instanceof Error)) return `a value of type ${typeof thrown}`;
-  const place = /\n {4}at (?:.* \()?(?!onrush:)([^\n()]+:\d+)\)?(?:\n|$)/.exec(String(thrown.stack))?.[1];
+  const place = /\n {4}at (?:.* \(|async )?([^\n()]+:\d+)\)?(?:\n|$)/.exec(listOwnFrames(thrown.stack).join(""))?.[1];
   return place ? `${thrown.name} at ${place}` : thrown.name;
 }
 
@@ -64,9 +131,9 @@ export function summarizeException(thrown) {
  * @returns {string}
  */
 function formatFrame(site) {
-  const place = locate(site.getFileName() ?? "", site.getLineNumber(), site.getColumnNumber());
+  const place = locate(fileOf(site), site.getLineNumber(), site.getColumnNumber());
   const name = site.getFunctionName();
-  return name ? `\n    at ${name} (${place})` : `\n    at ${place}`;
+  return `\n    at ${site.isAsync?.() ? "async " : ""}${name ? `${name} (${place})` : place}`;
 }
 
 /**
@@ -89,13 +156,13 @@ function locateLoop(site) {
 }
 
 /**
- * @param {string} name
+ * @param {string} file
  * @param {number} line
  * @param {number} compiledColumn
  * @returns {string}
  */
-function locate(name, line, compiledColumn) {
-  const { format, sources, lines } = modules.get(name) ?? {};
+function locate(file, line, compiledColumn) {
+  const { name = file, format, sources, lines } = modules.get(file) ?? {};
   const column = format === "cjs" && line === 1 ? Math.max(compiledColumn - COMMONJS_PREFIX.length, 1) : compiledColumn;
   const parts = lines?.[line - 1]?.split(",").map((part) => part.split(":").map(Number));
   const [, source, sourceLine] = parts?.findLast(([start]) => start <= column) ?? parts?.[0] ?? [];

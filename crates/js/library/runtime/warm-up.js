@@ -6,7 +6,8 @@ import { FROM_STATE, Request } from "../web/fetch/request.js";
 import { toRequestUrl } from "../web/fetch/request-init.js";
 import { isResponse, stateOf } from "../web/fetch/response.js";
 import { runToCompletion } from "./background-context.js";
-import { enter, env, handlers } from "./call.js";
+import { enter, handlers } from "./call.js";
+import { env } from "./handlers.js";
 import { describeException } from "./stack-trace.js";
 import { reportRejections } from "./uncaught.js";
 

@@ -1,8 +1,8 @@
 // `cloudflare:workers`, without its classes.
 
-import { currentContext, env } from "./call.js";
+import { currentContext } from "./call.js";
 
-export { env };
+export { env } from "./handlers.js";
 
 /** @param {unknown} promise */
 export function waitUntil(promise) {

@@ -10,9 +10,6 @@ export class WebSocket extends EventTarget {
 
   constructor() {
     super();
-    throw new TypeError(
-      "a script cannot open a WebSocket; hand clients to a channel, " +
-        'or run the function as a Node program (runtime = "nodejs")',
-    );
+    throw new TypeError('this engine cannot open a WebSocket; set engine = "v8", or hand clients to a channel');
   }
 }

@@ -4,12 +4,25 @@ use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use onrush_invoke::Body;
-use onrush_types::Code;
+use onrush_types::{Code, ScriptEngine};
 
-use crate::fixture::{JsFixture, read_text};
+use crate::fixture::{JsFixture, on_both_engines, read_text};
 
-#[tokio::test]
-async fn the_handler_gets_the_request_and_its_response_is_sent() {
+on_both_engines! {
+    hono_finds_the_variables,
+    the_handler_gets_the_request_and_its_response_is_sent,
+    bodies_and_headers_are_the_same_whether_they_cross_to_the_node_whole_or_streamed,
+    a_stream_that_fails_aborts_the_response,
+    a_schedules_call_fails_with_the_work_of_its_wait_until,
+    the_handler_queue_decides_about_the_retries_of_its_message,
+    commonjs_and_es_modules_import_each_other,
+    a_store_that_a_handler_enters_does_not_reach_the_next_call,
+    a_stored_response_outlives_its_instance,
+    a_client_cannot_choose_the_address_that_a_worker_sees,
+    only_the_requests_of_a_worker_have_cf,
+}
+
+async fn the_handler_gets_the_request_and_its_response_is_sent(engine: ScriptEngine) {
     let source = "
         export default {
           async fetch(request: Request) {
@@ -18,7 +31,7 @@ async fn the_handler_gets_the_request_and_its_response_is_sent() {
             return new Response(seen.join(' '), { status: 201, headers: [['set-cookie', 'a'], ['set-cookie', 'b']] });
           },
         };";
-    let function = JsFixture::new().deploy(source).await;
+    let function = JsFixture::on(engine).deploy(source).await;
     let request = http::Request::put("https://shop.example/a?b=c").header("x-tag", "1").header("x-tag", "2");
     let response = function.call(request.body(Body::whole("ä".repeat(200_000))).unwrap()).await.unwrap();
 
@@ -27,8 +40,7 @@ async fn the_handler_gets_the_request_and_its_response_is_sent() {
     assert_eq!(read_text(response).await, "PUT https://shop.example/a?b=c shop.example 1, 2 200000");
 }
 
-#[tokio::test]
-async fn bodies_and_headers_are_the_same_whether_they_cross_to_the_node_whole_or_streamed() {
+async fn bodies_and_headers_are_the_same_whether_they_cross_to_the_node_whole_or_streamed(engine: ScriptEngine) {
     let source = "
         export default async (request) => {
           const headers = { 'x-name': request.headers.get('x-name'), 'x-empty': request.headers.get('x-empty') };
@@ -37,7 +49,7 @@ async fn bodies_and_headers_are_the_same_whether_they_cross_to_the_node_whole_or
           const stored = await caches.default.match(request.url);
           return new Response(await stored.text(), { status: 202, headers: stored.headers });
         };";
-    let function = JsFixture::new().deploy(source).await;
+    let function = JsFixture::on(engine).deploy(source).await;
 
     for length in [0, 1, 64 << 10, (64 << 10) + 1, 500_000] {
         let request = http::Request::get(format!("http://shop.example/{length}"));
@@ -145,14 +157,13 @@ async fn small_chunks_that_are_ready_are_sent_together() {
     assert!(frames.len() < 10, "{} frames", frames.len());
 }
 
-#[tokio::test]
-async fn a_stream_that_fails_aborts_the_response() {
+async fn a_stream_that_fails_aborts_the_response(engine: ScriptEngine) {
     let source = "
         export default () => new Response(new ReadableStream({
           start: (controller) => controller.enqueue(new Uint8Array(200_000)),
           pull: () => { throw new Error('source is gone'); },
         }));";
-    let response = JsFixture::new().deploy(source).await.get("/").await;
+    let response = JsFixture::on(engine).deploy(source).await.get("/").await;
     assert!(match response {
         Ok(response) => response.into_body().collect(usize::MAX).await.is_err(),
         Err(error) => error.code == Code::FunctionFailed,
@@ -174,18 +185,16 @@ async fn a_response_of_the_top_level_serves_every_call_and_head_gets_no_body() {
     assert_eq!(read_text(response).await, "");
 }
 
-#[tokio::test]
-async fn a_schedules_call_fails_with_the_work_of_its_wait_until() {
+async fn a_schedules_call_fails_with_the_work_of_its_wait_until(engine: ScriptEngine) {
     let source = "
         const fail = async () => { await new Promise((resolve) => setTimeout(resolve)); throw new URIError(); };
         export default { scheduled: (controller, env, context) => context.waitUntil(fail()) };";
     let request = http::Request::post("http://shop.example/").header("x-onrush-scheduled", "2027-01-01T00:00:00Z");
-    let outcome = JsFixture::new().deploy(source).await.call(request.body(Body::empty()).unwrap()).await;
+    let outcome = JsFixture::on(engine).deploy(source).await.call(request.body(Body::empty()).unwrap()).await;
     assert!(outcome.err().unwrap().message().contains("uncaught URIError"));
 }
 
-#[tokio::test]
-async fn the_handler_queue_decides_about_the_retries_of_its_message() {
+async fn the_handler_queue_decides_about_the_retries_of_its_message(engine: ScriptEngine) {
     let source = "
         import { waitUntil } from 'cloudflare:workers';
         const later = () => new Promise((resolve) => setTimeout(resolve, 1));
@@ -199,7 +208,7 @@ async fn the_handler_queue_decides_about_the_retries_of_its_message() {
             if (message.body === 'throw' || message.body === 'ack') throw new URIError();
           },
         };";
-    let fixture = JsFixture::new();
+    let fixture = JsFixture::on(engine);
     let function = fixture.deploy(source).await;
     let send = async |body: &'static str| {
         let request = http::Request::post("http://shop.example/")
@@ -221,9 +230,8 @@ async fn the_handler_queue_decides_about_the_retries_of_its_message() {
     assert_eq!(function.text("/").await, "fetch");
 }
 
-#[tokio::test]
-async fn commonjs_and_es_modules_import_each_other() {
-    let fixture = JsFixture::new();
+async fn commonjs_and_es_modules_import_each_other(engine: ScriptEngine) {
+    let fixture = JsFixture::on(engine);
     fixture.write("old.cjs", "exports.name = require('./new.mjs').name + require('buffer').Buffer.from('b').length;");
     fixture.write("new.mjs", "export const name = 'a';");
     fixture.write("data.json", r#"{"count": 3}"#);
@@ -241,9 +249,8 @@ async fn a_missing_locale_is_logged_once() {
     assert_eq!(fixture.log.text(), "Intl: the locale sw is not available, so en-US is used\n");
 }
 
-#[tokio::test]
-async fn a_store_that_a_handler_enters_does_not_reach_the_next_call() {
-    let mut fixture = JsFixture::new();
+async fn a_store_that_a_handler_enters_does_not_reach_the_next_call(engine: ScriptEngine) {
+    let mut fixture = JsFixture::on(engine);
     fixture.spec.limits.reuse = 10;
     let source = "
         import { AsyncLocalStorage } from 'node:async_hooks';
@@ -267,8 +274,7 @@ async fn what_the_engine_lacks_is_undefined() {
     assert_eq!(JsFixture::new().deploy(source).await.text("/").await, "undefined,undefined,");
 }
 
-#[tokio::test]
-async fn a_stored_response_outlives_its_instance() {
+async fn a_stored_response_outlives_its_instance(engine: ScriptEngine) {
     let source = "
         export default async (request, env, context) => {
           const stored = await caches.default.match(request);
@@ -277,15 +283,14 @@ async fn a_stored_response_outlives_its_instance() {
           await caches.default.put(request, response.clone());
           return response;
         };";
-    let function = JsFixture::new().deploy(source).await;
+    let function = JsFixture::on(engine).deploy(source).await;
     let first = function.text("/a").await;
     assert_eq!(function.text("/a").await, first);
     assert_ne!(function.text("/b").await, first);
 }
 
-#[tokio::test]
-async fn a_client_cannot_choose_the_address_that_a_worker_sees() {
-    let mut fixture = JsFixture::new();
+async fn a_client_cannot_choose_the_address_that_a_worker_sees(engine: ScriptEngine) {
+    let mut fixture = JsFixture::on(engine);
     fixture.spec.environment.insert("WORKER_BINDINGS".to_owned(), "{}".to_owned());
     let source = "export default (request) => new Response(String(request.headers.get('cf-connecting-ip')))";
     let function = fixture.deploy(source).await;
@@ -301,11 +306,20 @@ async fn a_client_cannot_choose_the_address_that_a_worker_sees() {
     }
 }
 
-#[tokio::test]
-async fn only_the_requests_of_a_worker_have_cf() {
+async fn only_the_requests_of_a_worker_have_cf(engine: ScriptEngine) {
     let source = "export default (request) => new Response(String(JSON.stringify(request.cf)))";
-    let mut fixture = JsFixture::new();
+    let mut fixture = JsFixture::on(engine);
     assert_eq!(fixture.deploy(source).await.text("/").await, "undefined");
     fixture.spec.environment.insert("WORKER_BINDINGS".to_owned(), "{}".to_owned());
     assert_eq!(fixture.deploy(source).await.text("/").await, "{}");
+}
+
+/// Its `env(c)` reads `process.env` on a runtime with one of these signs, and nothing on an unknown one.
+async fn hono_finds_the_variables(engine: ScriptEngine) {
+    let source = "
+        const isKnown = typeof globalThis.EdgeRuntime === 'string' || process.release?.name === 'node';
+        export default () => new Response(`${navigator.userAgent} ${isKnown} ${process.env.API_KEY}`)";
+    let mut fixture = JsFixture::on(engine);
+    (fixture.spec.secrets, fixture.secret) = (vec!["api-key".to_owned()], "sesame");
+    assert_eq!(fixture.deploy(source).await.text("/").await, "Onrush true sesame");
 }

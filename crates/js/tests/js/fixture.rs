@@ -8,29 +8,65 @@ use std::{
 };
 
 use onrush_invoke::{Body, CallTarget, Deadline, Invocation, InvokeError};
-use onrush_js::JsRuntime;
+use onrush_js::{DenoSource, JsRuntime};
+use onrush_js_bundle::{BundleOptions, Engine};
+use onrush_process::ProcessRuntime;
 use onrush_runtime::{Artifact, GuestLog, PrepareError, Prepared, Runtime as _};
+use onrush_seams::SystemClock;
 use onrush_types::{
-    ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, RuntimeKind, SecretValue,
-    VersionNumber, secret_variable,
+    ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, RuntimeKind, ScriptEngine,
+    SecretValue, VersionNumber, secret_variable,
 };
 use onrush_wasm::{Config, InterpreterSource, WasmRuntime};
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
+use crate::state_requests::stalled_state;
+
+/// Declares a test for each engine, for functions that take the engine as their argument.
+macro_rules! on_both_engines {
+    ($($name:ident),* $(,)?) => {$(
+        mod $name {
+            use onrush_types::ScriptEngine;
+
+            #[tokio::test]
+            async fn snapshot() {
+                super::$name(ScriptEngine::Snapshot).await;
+            }
+
+            #[tokio::test]
+            async fn v8() {
+                if onrush_tests::deno::find().is_some() {
+                    super::$name(ScriptEngine::V8).await;
+                }
+            }
+        }
+    )*};
+}
+pub(crate) use on_both_engines;
+
 #[derive(Default)]
-pub(crate) struct RecordedLog(Mutex<String>);
+pub(crate) struct RecordedLog(Mutex<Vec<(Option<InvocationId>, String)>>);
 
 impl GuestLog for RecordedLog {
-    fn line(&self, _: Option<InvocationId>, _: LogStream, text: &str) {
-        self.0.lock().extend([text, "\n"]);
+    fn line(&self, call: Option<InvocationId>, _: LogStream, text: &str) {
+        self.0.lock().push((call, text.to_owned()));
     }
 }
 
 impl RecordedLog {
     pub(crate) fn text(&self) -> String {
-        self.0.lock().clone()
+        self.0.lock().iter().flat_map(|(_, line)| [line.as_str(), "\n"]).collect()
+    }
+
+    /// Waits for a line with this text, and returns its call.
+    pub(crate) async fn wait_for(&self, text: &str) -> Option<InvocationId> {
+        let find = async || {
+            let found = self.0.lock().iter().find(|(_, line)| line.contains(text)).map(|(call, _)| *call);
+            found.ok_or_else(|| self.text())
+        };
+        onrush_tests::wait::until(text, Duration::from_secs(30), find).await.0
     }
 }
 
@@ -42,7 +78,7 @@ pub(crate) struct JsFixture {
     pub(crate) spec: FunctionSpec,
     /// The value of each of its secrets.
     pub(crate) secret: &'static str,
-    project: TempDir,
+    project: Arc<TempDir>,
 }
 
 /// All tests share the compiled engine.
@@ -62,6 +98,24 @@ impl JsFixture {
         Self::with(Config::default(), onrush_js::engine_source())
     }
 
+    pub(crate) fn on(engine: ScriptEngine) -> Self {
+        Self::new().using(engine)
+    }
+
+    /// On V8, the fixture has stores that answer only reads.
+    pub(crate) fn using(mut self, engine: ScriptEngine) -> Self {
+        self.spec.engine = engine;
+        if engine == ScriptEngine::V8 {
+            let folder = self.project.path().join("programs");
+            let processes = ProcessRuntime::new(Default::default(), folder, Arc::new(SystemClock)).unwrap();
+            let state = stalled_state();
+            self.wasm.use_state(state.clone());
+            processes.use_state(state);
+            self.runtime.use_v8(processes, DenoSource::File(onrush_tests::deno::find().unwrap()));
+        }
+        self
+    }
+
     pub(crate) fn with(config: Config, engine: InterpreterSource) -> Self {
         let config = Config { instances: 8, compiled_bytes: 256 << 20, ..config };
         let _lock = lock_shared_cache();
@@ -72,7 +126,7 @@ impl JsFixture {
             log: Arc::default(),
             spec: FunctionSpec::new(RuntimeKind::Js, ArtifactRef { digest: Digest([0; 32]), size: 1 }),
             secret: "",
-            project: tempfile::tempdir().unwrap(),
+            project: Arc::new(tempfile::tempdir().unwrap()),
         }
     }
 
@@ -84,6 +138,7 @@ impl JsFixture {
     /// Adds a file to the project.
     pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
         let path = self.project.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, text).unwrap();
         path
     }
@@ -98,7 +153,9 @@ impl JsFixture {
     }
 
     pub(crate) async fn deploy_file(&self, entry: &Path) -> Result<JsFunction, String> {
-        let bundle = onrush_js_bundle::bundle(entry).map_err(|error| error.to_string())?;
+        let engine = if self.spec.engine.is_snapshot() { Engine::Snapshot } else { Engine::V8 };
+        let options = BundleOptions { engine: Some(engine), ..Default::default() };
+        let bundle = onrush_js_bundle::bundle(entry, &options).map_err(|error| error.to_string())?;
         self.deploy_artifact(&bundle.bytes).await
     }
 
@@ -119,25 +176,30 @@ impl JsFixture {
             log: self.log.clone(),
         };
 
-        let _lock = lock_shared_cache();
-        match self.runtime.prepare(artifact).await {
-            Ok(prepared) => Ok(JsFunction { prepared, timeout: self.spec.limits.timeout }),
-            Err(PrepareError::Unfit(reason)) => Err(reason),
+        let _lock = self.spec.engine.is_snapshot().then(lock_shared_cache);
+        let prepared = match self.runtime.prepare(artifact).await {
+            Ok(prepared) => prepared,
+            Err(PrepareError::Unfit(reason)) => return Err(reason),
             Err(PrepareError::Failed(reason)) => panic!("{reason}"),
-        }
+        };
+        // As a deploy does.
+        prepared.start_one().await.map_err(|error| format!("{error}\n{}", self.log.text()))?;
+        Ok(JsFunction { prepared, timeout: self.spec.limits.timeout, _project: Arc::clone(&self.project) })
     }
 }
 
 pub(crate) struct JsFunction {
     prepared: Arc<dyn Prepared>,
     timeout: Duration,
+    _project: Arc<TempDir>,
 }
 
 impl JsFunction {
     pub(crate) async fn call(&self, request: http::Request<Body>) -> Result<http::Response<Body>, InvokeError> {
         let target = CallTarget::new(function_name(), VersionNumber(1), Revision(1));
         let deadline = Deadline::after(self.timeout);
-        let id = InvocationId::new();
+        let given = request.headers().get("x-onrush-invocation");
+        let id = given.map_or_else(InvocationId::new, |id| id.to_str().unwrap().parse().unwrap());
         let call = Invocation { id, target, deadline, attempt: 1, sharing: None, event: None, request };
         self.prepared.call(call, Box::new(())).await
     }

@@ -1,4 +1,4 @@
-//! JavaScript functions on the real engine, from their source files to their responses.
+//! JavaScript functions on the real engines, from their source files to their responses.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod calls; // requests, responses and failures
@@ -11,5 +11,6 @@ mod outgoing; // `fetch` to a real server
 mod refusals; // what a deploy refuses
 mod snapshots; // what a snapshot may contain
 mod state_requests; // requests to a store, beside timers and the end of a call
+mod v8; // what only that engine has, and its bad input
 mod warm_up; // requests before the snapshot
 mod workers; // service workers, and their streams

@@ -1,6 +1,7 @@
 //! `fetch` to a real server, within the function's `egress`.
 
 use onrush_invoke::Body;
+use onrush_types::ScriptEngine;
 use onrush_wasm::{Config, EgressConfig};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
@@ -8,10 +9,20 @@ use tokio::{
     sync::mpsc,
 };
 
-use crate::fixture::JsFixture;
+use crate::fixture::{JsFixture, on_both_engines};
+
+on_both_engines! {
+    a_request_for_the_functions_own_host_goes_to_its_origin_server,
+    with_the_fetch_cache_calls_share_a_response_as_far_as_their_egress_allows,
+    the_work_of_wait_until_continues_after_the_response,
+    the_work_of_wait_until_continues_after_the_client_has_left,
+    a_body_that_is_passed_on_keeps_its_length,
+    a_forwarded_request_without_a_body_is_not_chunked,
+    a_host_outside_of_egress_is_denied,
+}
 
 /// Answers each request with the number of its connection, and reports its first line and a chunked body.
-async fn start_server() -> (String, mpsc::Receiver<String>) {
+pub(crate) async fn start_server() -> (String, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let origin = format!("http://{}", listener.local_addr().unwrap());
     let (requests, received) = mpsc::channel(64);
@@ -36,7 +47,7 @@ async fn serve_connection(stream: TcpStream, number: u8, requests: mpsc::Sender<
     }
 }
 
-fn fixture_with_egress(origin: &str) -> JsFixture {
+pub(crate) fn fixture_with_egress(origin: &str) -> JsFixture {
     let egress = EgressConfig { allow_networks: vec!["127.0.0.0/8".parse().unwrap()], ..EgressConfig::default() };
     let mut fixture = JsFixture::with(Config { egress, ..Config::default() }, onrush_js::engine_source());
     fixture.spec.egress = vec![origin.to_owned()];
@@ -60,11 +71,10 @@ async fn calls_share_connections_also_for_requests_of_the_top_level() {
     assert!(connections.len() < 5, "{connections:?}");
 }
 
-#[tokio::test]
-async fn a_request_for_the_functions_own_host_goes_to_its_origin_server() {
+async fn a_request_for_the_functions_own_host_goes_to_its_origin_server(engine: ScriptEngine) {
     let (origin, mut requests) = start_server().await;
     let source = "export default (request) => fetch(request)";
-    let mut fixture = fixture_with_egress(&origin);
+    let mut fixture = fixture_with_egress(&origin).using(engine);
     fixture.spec.environment.insert("WORKER_ORIGIN".to_owned(), origin.clone());
     assert_eq!(fixture.deploy(source).await.text("//a.example/b?c").await, "1");
     assert_eq!(requests.recv().await.unwrap(), "GET //a.example/b?c HTTP/1.1");
@@ -73,14 +83,13 @@ async fn a_request_for_the_functions_own_host_goes_to_its_origin_server() {
     assert!(fixture.try_deploy(source).await.is_err_and(|reason| reason.contains("invalid WORKER_ORIGIN")));
 }
 
-#[tokio::test]
-async fn with_the_fetch_cache_calls_share_a_response_as_far_as_their_egress_allows() {
+async fn with_the_fetch_cache_calls_share_a_response_as_far_as_their_egress_allows(engine: ScriptEngine) {
     let (origin, requests) = start_server().await;
     let source = format!(
         "export default ({{ url }}) =>
            fetch('{origin}/keys', {{ cache: url.split('/').pop() }}).catch((error) => new Response(String(error)))"
     );
-    let mut fixture = fixture_with_egress(&origin);
+    let mut fixture = fixture_with_egress(&origin).using(engine);
     fixture.spec.fetch_cache = true;
     let function = fixture.deploy(&source).await;
 
@@ -95,8 +104,7 @@ async fn with_the_fetch_cache_calls_share_a_response_as_far_as_their_egress_allo
     assert!(text.contains("'egress' does not list"), "{text}");
 }
 
-#[tokio::test]
-async fn the_work_of_wait_until_continues_after_the_response() {
+async fn the_work_of_wait_until_continues_after_the_response(engine: ScriptEngine) {
     let (origin, mut requests) = start_server().await;
     let source = format!(
         "export default (request, env, context) => {{
@@ -106,13 +114,12 @@ async fn the_work_of_wait_until_continues_after_the_response() {
            return new Response('accepted');
          }}"
     );
-    assert_eq!(fixture_with_egress(&origin).deploy(&source).await.text("/").await, "accepted");
+    assert_eq!(fixture_with_egress(&origin).using(engine).deploy(&source).await.text("/").await, "accepted");
     assert_eq!(requests.recv().await.unwrap(), "GET /first HTTP/1.1");
     assert_eq!(requests.recv().await.unwrap(), "GET /second HTTP/1.1");
 }
 
-#[tokio::test]
-async fn the_work_of_wait_until_continues_after_the_client_has_left() {
+async fn the_work_of_wait_until_continues_after_the_client_has_left(engine: ScriptEngine) {
     let (origin, mut requests) = start_server().await;
     // The work goes on only after the test has dropped the call.
     let gate = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -124,7 +131,7 @@ async fn the_work_of_wait_until_continues_after_the_client_has_left() {
            return request.url.endsWith('/stream') ? new Response(new ReadableStream()) : work;
          }}"
     );
-    let mut fixture = fixture_with_egress(&origin);
+    let mut fixture = fixture_with_egress(&origin).using(engine);
     fixture.spec.egress.push(gate_origin);
     let function = fixture.deploy(&source).await;
 
@@ -140,35 +147,33 @@ async fn the_work_of_wait_until_continues_after_the_client_has_left() {
     assert_eq!(requests.recv().await.unwrap(), "GET /done HTTP/1.1");
 }
 
-#[tokio::test]
-async fn a_body_that_is_passed_on_keeps_its_length() {
+async fn a_body_that_is_passed_on_keeps_its_length(engine: ScriptEngine) {
     let (origin, mut requests) = start_server().await;
     let source = format!(
         "export default async ({{ body }}) => new Response((await fetch('{origin}', {{ method: 'PUT', body }})).body)"
     );
     let request = http::Request::post("http://shop.example/").header("content-length", "1").body(Body::whole("\n"));
-    let response = fixture_with_egress(&origin).deploy(&source).await.call(request.unwrap()).await.unwrap();
+    let response =
+        fixture_with_egress(&origin).using(engine).deploy(&source).await.call(request.unwrap()).await.unwrap();
     assert_eq!(response.headers()["content-length"], "1");
     assert_eq!(requests.recv().await.unwrap(), "PUT / HTTP/1.1");
     assert_eq!(requests.try_recv().ok(), None, "not chunked");
 }
 
-#[tokio::test]
-async fn a_forwarded_request_without_a_body_is_not_chunked() {
+async fn a_forwarded_request_without_a_body_is_not_chunked(engine: ScriptEngine) {
     let (origin, mut requests) = start_server().await;
     let source = format!("export default (request) => fetch('{origin}/a', request)");
     let request = http::Request::delete("http://shop.example/").body(Body::empty()).unwrap();
-    fixture_with_egress(&origin).deploy(&source).await.call(request).await.unwrap();
+    fixture_with_egress(&origin).using(engine).deploy(&source).await.call(request).await.unwrap();
     assert_eq!(requests.recv().await.unwrap(), "DELETE /a HTTP/1.1");
     assert_eq!(requests.try_recv().ok(), None);
 }
 
-#[tokio::test]
-async fn a_host_outside_of_egress_is_denied() {
+async fn a_host_outside_of_egress_is_denied(engine: ScriptEngine) {
     let (listed, _) = start_server().await;
     let (other, requests) = start_server().await;
     let source = format!("export default () => fetch('{other}').catch((error) => new Response(String(error)))");
-    let text = fixture_with_egress(&listed).deploy(&source).await.text("/").await;
+    let text = fixture_with_egress(&listed).using(engine).deploy(&source).await.text("/").await;
     assert!(text.starts_with("TypeError") && text.contains("'egress' does not list"), "{text}");
     assert!(requests.is_empty());
 }

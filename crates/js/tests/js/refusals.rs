@@ -2,9 +2,16 @@
 
 use std::time::Duration;
 
+use onrush_types::ScriptEngine;
 use onrush_wasm::Config;
 
-use crate::fixture::JsFixture;
+use crate::fixture::{JsFixture, on_both_engines};
+
+on_both_engines! {
+    a_bundle_for_the_other_engine_is_refused,
+    a_program_without_a_handler_is_refused_with_an_example,
+    a_class_is_refused_as_handler,
+}
 
 const HANDLER: &str = "export default { fetch: () => new Response() };";
 
@@ -15,7 +22,7 @@ async fn a_broken_program_is_refused_with_the_line_of_its_typescript() {
     for (code, reason) in [
         ("const a = (;", "app.ts:4"),
         ("import a from './missing'; a();", "app.ts:4"),
-        ("import fs from 'node:fs'; fs.open();", "Node program"),
+        ("import fs from 'node:fs'; fs.open();", "engine = \"v8\""),
         ("throw new RangeError('too far');", "RangeError: too far\n    at app.ts:4"),
         ("const start = Date.now();\nmissing(start);", "app.ts:5"),
         ("function f(): number { return f() + 1; } f();", "stack size"),
@@ -27,18 +34,16 @@ async fn a_broken_program_is_refused_with_the_line_of_its_typescript() {
     }
 }
 
-#[tokio::test]
-async fn a_program_without_a_handler_is_refused_with_an_example() {
-    let fixture = JsFixture::new();
+async fn a_program_without_a_handler_is_refused_with_an_example(engine: ScriptEngine) {
+    let fixture = JsFixture::on(engine);
     for code in ["export const a = 1;", "export default { get() {} };", "export default null;"] {
         let refusal = fixture.try_deploy(code).await.err().unwrap();
         assert!(refusal.contains("app.ts:1") && refusal.contains("export default {"), "{code}: {refusal}");
     }
 }
 
-#[tokio::test]
-async fn a_class_is_refused_as_handler() {
-    let refusal = JsFixture::new().try_deploy("export default class { fetch() {} }").await.err().unwrap();
+async fn a_class_is_refused_as_handler(engine: ScriptEngine) {
+    let refusal = JsFixture::on(engine).try_deploy("export default class { fetch() {} }").await.err().unwrap();
     assert!(refusal.contains("export an instance"), "{refusal}");
 }
 
@@ -65,5 +70,20 @@ async fn an_artifact_that_is_not_a_bundle_is_one_module() {
     ] {
         let refusal = fixture.deploy_artifact(artifact).await.err().unwrap();
         assert!(refusal.contains(reason), "{refusal}");
+    }
+}
+
+async fn a_bundle_for_the_other_engine_is_refused(engine: ScriptEngine) {
+    let fixture = JsFixture::on(engine);
+    for needed in [ScriptEngine::Snapshot, ScriptEngine::V8] {
+        let only_on = format!(r#"{{"engine":"{needed}","reason":"a.ts:3 needs it"}}"#);
+        let modules = format!(r#"[{{"name":"a","format":"esm","code":"{HANDLER}"}}]"#);
+        let bundle = format!(r#"{{"onrush-bundle":1,"onlyOn":{only_on},"entry":"a","modules":{modules}}}"#);
+        match fixture.deploy_artifact(bundle.as_bytes()).await {
+            Ok(_) => assert_eq!(engine, needed),
+            Err(why) => {
+                assert!(engine != needed && why.contains("a.ts:3") && why.contains(&format!("= \"{needed}\"")), "{why}")
+            }
+        }
     }
 }

@@ -6,9 +6,14 @@ use async_trait::async_trait;
 use onrush_kv::{Consistency, Entry, Key, KeyPage, KeyRange, KeyValueStore, StoreError, StoreUsage, Write, Written};
 use onrush_seams::SystemClock;
 use onrush_store_api::{ClusterState, PlatformHandle};
-use onrush_types::{Label, StoreName};
+use onrush_types::{Label, ScriptEngine, StoreName};
 
-use super::fixture::JsFixture;
+use crate::fixture::{JsFixture, on_both_engines};
+
+on_both_engines! {
+    the_error_of_a_request_has_the_line_that_made_it,
+    an_unanswered_request_delays_neither_a_timer_nor_another_request,
+}
 
 /// Has no keys, and answers nothing but reads of them.
 struct StalledStore;
@@ -38,16 +43,40 @@ fn fixture_without_state() -> JsFixture {
     fixture
 }
 
+pub(crate) fn stalled_state() -> ClusterState {
+    let keys = Arc::new(StalledStore);
+    ClusterState { keys, objects: None, clock: Arc::new(SystemClock), platform: PlatformHandle::default() }
+}
+
 fn stalled_fixture() -> JsFixture {
     let fixture = fixture_without_state();
-    let keys = Arc::new(StalledStore);
-    let platform = PlatformHandle::default();
-    fixture.wasm.use_state(ClusterState { keys, objects: None, clock: Arc::new(SystemClock), platform });
+    fixture.wasm.use_state(stalled_state());
     fixture
 }
 
+async fn the_error_of_a_request_has_the_line_that_made_it(engine: ScriptEngine) {
+    let source = "
+        const save = (env: any) => env.VOTES.put('x'.repeat(2000), '1');
+        const load = () => fetch('https://a.invalid');
+        export default async (request: Request, env: any) => { await (request.url.endsWith('/save') ? save(env) : load()); };";
+    let fixture = stalled_fixture().using(engine);
+    let function = fixture.deploy(source).await;
+    for (path, place) in [("/save", "OnrushError at app.ts:2;"), ("/load", "TypeError at app.ts:3;")] {
+        let error = function.get(path).await.err().unwrap();
+        assert!(error.message().contains(place), "{error}");
+    }
+    assert!(fixture.log.wait_for("at save (app.ts:2)").await.is_some());
+}
+
 #[tokio::test]
-async fn an_unanswered_request_delays_neither_a_timer_nor_another_request() {
+async fn a_top_level_that_copies_the_variables_is_in_the_snapshot() {
+    let fixture = stalled_fixture();
+    let source = "const all = { ...process.env }; export default () => new Response(all.ONRUSH_STATE_URL)";
+    assert_eq!(fixture.deploy(source).await.text("/").await, "http://state.onrush.internal/v1");
+    assert_eq!(fixture.log.text(), "");
+}
+
+async fn an_unanswered_request_delays_neither_a_timer_nor_another_request(engine: ScriptEngine) {
     let source = "
         export default async (request, { VOTES }) => {
           const stalled = VOTES.increment('total');
@@ -59,7 +88,7 @@ async fn an_unanswered_request_delays_neither_a_timer_nor_another_request() {
           ];
           return Response.json(results);
         }";
-    assert_eq!(stalled_fixture().deploy(source).await.text("/").await, r#"["late",null,null]"#);
+    assert_eq!(stalled_fixture().using(engine).deploy(source).await.text("/").await, r#"["late",null,null]"#);
 }
 
 #[tokio::test]

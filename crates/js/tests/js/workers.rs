@@ -2,11 +2,16 @@
 
 use http::header::CONTENT_LENGTH;
 use onrush_invoke::Body;
+use onrush_types::ScriptEngine;
 
-use crate::fixture::{JsFixture, read_text};
+use crate::fixture::{JsFixture, on_both_engines, read_text};
 
-#[tokio::test]
-async fn the_first_listener_that_responds_handles_a_request() {
+on_both_engines! {
+    the_first_listener_that_responds_handles_a_request,
+    a_stream_of_a_fixed_length_declares_it_and_fails_with_another,
+}
+
+async fn the_first_listener_that_responds_handles_a_request(engine: ScriptEngine) {
     let code = "
         addEventListener('fetch', (event) => {
           if (event.request.url.endsWith('/a')) event.respondWith(new Response('first'));
@@ -14,7 +19,7 @@ async fn the_first_listener_that_responds_handles_a_request() {
         self.addEventListener('fetch', { handleEvent(event) {
           if (!event.request.url.endsWith('/none')) event.respondWith(Promise.resolve(new Response('second')));
         } });";
-    let fixture = JsFixture::new();
+    let fixture = JsFixture::on(engine);
     let function = fixture.deploy(code).await;
     assert_eq!([function.text("/a").await, function.text("/b").await], ["first", "second"]);
 
@@ -22,8 +27,7 @@ async fn the_first_listener_that_responds_handles_a_request() {
     assert!(fixture.log.text().contains("no listener has called respondWith"), "{}", fixture.log.text());
 }
 
-#[tokio::test]
-async fn a_stream_of_a_fixed_length_declares_it_and_fails_with_another() {
+async fn a_stream_of_a_fixed_length_declares_it_and_fails_with_another(engine: ScriptEngine) {
     let code = "
         const send = (text) => {
           const { readable, writable } = new FixedLengthStream(3);
@@ -32,9 +36,9 @@ async fn a_stream_of_a_fixed_length_declares_it_and_fails_with_another() {
         };
         export default async (request) => {
           if (request.url.endsWith('/exact')) return send('abc');
-          return new Response(await Promise.all(['ab', 'abcd'].map((text) => send(text).text().catch(String))));
+          return Response.json(await Promise.all(['ab', 'abcd'].map((text) => send(text).text().catch(String))));
         }";
-    let fixture = JsFixture::new();
+    let fixture = JsFixture::on(engine);
     let function = fixture.deploy(code).await;
     let exact = function.get("/exact").await.unwrap();
     assert_eq!(exact.headers()[CONTENT_LENGTH], "3");

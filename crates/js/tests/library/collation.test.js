@@ -11,6 +11,21 @@ export default suite({
     equal(sort("Zebra apple Äpfel côte Cote cote 1 _a").join(" "), "_a 1 Äpfel apple cote Cote côte Zebra");
   },
 
+  "languages have their own alphabets"() {
+    for (const [locale, words] of Object.entries({
+      sv: "apa über yr Zorn Åsa äng öl",
+      "nb-NO": "by Zulu ære øl Aalborg år",
+      es: "nube Ñandú oso",
+      cs: "cukr čaj hora chata ibis",
+      pl: "lód łąka zupa źle żaba",
+      de: "Äpfel Bär Öl Zebra",
+    })) {
+      const reversed = () => words.split(" ").reverse();
+      equal(reversed().sort((left, right) => left.localeCompare(right, locale)).join(" "), words);
+      equal(reversed().sort(new Intl.Collator(locale).compare).join(" "), words);
+    }
+  },
+
   "numbers and sensitivity are options"() {
     equal(sort("a10 a9"), ["a10", "a9"]);
     equal(sort("a10 a9", { numeric: true }), ["a9", "a10"]);

@@ -69,8 +69,16 @@ export default suite({
       "en-US",
     ]);
     equal(Intl.DateTimeFormat.supportedLocalesOf(["sw", "de-lu"]), ["de-LU"]);
-    equal(Intl.Collator.supportedLocalesOf(["sv", "en-GB"]), ["en-GB"]);
+    equal(Intl.Collator.supportedLocalesOf(["uk", "sv", "en-GB"]), ["sv", "en-GB"]);
     equal(["b10", "B9", "a"].sort(new Intl.Collator("en", { numeric: true }).compare), ["a", "B9", "b10"]);
+  },
+
+  "a missing region gets the formats of its relative"() {
+    const date = new Date(Date.UTC(2027, 2, 4));
+    const dates = ["en-NZ", "en-SG-u-hc-h23", "en-PH", "en-US-u-hc-h23"].map((tag) => date.toLocaleDateString(tag));
+    equal(dates, ["04/03/2027", "04/03/2027", "3/4/2027", "3/4/2027"]);
+    const numbers = ["es-US", "es-419", "es-AR", "de-LI"].map((tag) => (12.345).toLocaleString(tag));
+    equal(numbers, ["12.345", "12.345", "12,345", "12.345"]);
   },
 
   async "an option that cannot be applied throws"() {

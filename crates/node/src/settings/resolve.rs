@@ -1,6 +1,10 @@
 //! Checks raw settings and collects every problem.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    net::{IpAddr, SocketAddr},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
 
 use onrush_gossip::check_zone;
 use onrush_process::confine::Isolation;
@@ -33,6 +37,7 @@ impl RawSettings {
         let issuer = resolve_issuer(&mut problems, self.access, insecure);
         let gateway_certificate = resolve_certificate(&mut problems, self.tls_cert, self.tls_key, insecure);
         let aws_keys = problems.check("aws-keys", self.aws_keys.as_deref().map(read_aws_keys).transpose());
+        let deno = problems.check("deno", self.deno.as_deref().map(find_executable).transpose());
         let join_token = self.join_token.filter(|_| !insecure);
         // An ephemeral node joins at each start.
         let member_dir = self.data_dir.as_deref().filter(|_| !roles.ephemeral);
@@ -60,6 +65,7 @@ impl RawSettings {
                 roles,
                 zone: self.zone,
                 process_isolation: isolation.flatten().unwrap_or_default(),
+                deno: deno.flatten(),
                 aws_keys: aws_keys.flatten(),
                 insecure,
                 join_token: join_token.flatten(),
@@ -135,6 +141,15 @@ impl RawSettings {
         let peer = resolve("peer", self.peer.as_deref(), "0.0.0.0:7071");
         Some(ListenAddresses { gateway: gateway?, api: api?, peer: peer? })
     }
+}
+
+fn find_executable(file: &Path) -> Result<PathBuf, String> {
+    let failed = |error: std::io::Error| format!("{}: {error}", file.display());
+    let metadata = file.metadata().map_err(failed)?;
+    if !metadata.is_file() || metadata.permissions().mode() & 0o111 == 0 {
+        return Err(format!("{}: expected an executable file", file.display()));
+    }
+    std::path::absolute(file).map_err(failed)
 }
 
 /// Whether only one of two addresses can be bound.

@@ -28,7 +28,7 @@ impl SettingSources {
         if let Some(variable) = self.variables.get(key) {
             return (*variable).to_owned();
         }
-        let has_flag = !key.contains('.') && key != "log";
+        let has_flag = !key.contains('.') && !matches!(key, "log" | "deno");
         if !has_flag || self.file.contains(key) && !self.overridden.contains(key) {
             return self.file.locate(key);
         }
@@ -126,6 +126,7 @@ impl RawSettings {
             ephemeral: reader.parse("ephemeral", "ONRUSH_EPHEMERAL", "true or false", parse_boolean),
             zone: reader.text("zone", "ONRUSH_ZONE"),
             insecure: reader.parse("insecure", "ONRUSH_INSECURE", "true or false", parse_boolean),
+            deno: reader.text("deno", "ONRUSH_DENO").map(PathBuf::from),
             aws_keys: reader.text("aws-keys", "ONRUSH_AWS_KEYS").map(PathBuf::from),
             join_token: reader.text("join-token", "ONRUSH_JOIN_TOKEN"),
             log: reader.text("log", "ONRUSH_LOG"),
@@ -157,6 +158,7 @@ impl RawSettings {
             zone: sources.choose("zone", self.zone, overrides.zone),
             insecure: sources.choose("insecure", self.insecure, overrides.insecure),
             process_isolation: sources.choose("process-isolation", self.process_isolation, overrides.process_isolation),
+            deno: sources.choose("deno", self.deno, overrides.deno),
             aws_keys: sources.choose("aws-keys", self.aws_keys, overrides.aws_keys),
             join_token: sources.choose("join-token", self.join_token, overrides.join_token),
             access: sources.choose("access", self.access, overrides.access),

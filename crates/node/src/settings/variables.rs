@@ -5,7 +5,7 @@ use tracing::warn;
 const PREFIX: &str = "ONRUSH_";
 
 /// The variables that `onrush start` reads.
-pub(super) const NODE_VARIABLES: [&str; 20] = [
+pub(super) const NODE_VARIABLES: [&str; 21] = [
     "ONRUSH_NAME",
     "ONRUSH_DATA_DIR",
     "ONRUSH_SEEDS",
@@ -18,6 +18,7 @@ pub(super) const NODE_VARIABLES: [&str; 20] = [
     "ONRUSH_EPHEMERAL",
     "ONRUSH_ZONE",
     "ONRUSH_INSECURE",
+    "ONRUSH_DENO",
     "ONRUSH_AWS_KEYS",
     "ONRUSH_TLS_CERT",
     "ONRUSH_TLS_KEY",

@@ -38,6 +38,7 @@ impl Task {
     );
     pub(crate) const SHARED_KEYS: Self =
         Self::new("node", "shared-keys", "Check the node's disk, and that it reaches the other nodes");
+    pub(crate) const PURGES: Self = Self::new("node", "purges", CHECK_DISK);
     pub(crate) const STOPPED_REPLICAS: Self = Self::new("node", "replicas", "Free space on the node's disk");
 
     const fn new(subject: &'static str, activity: &'static str, remedy: &'static str) -> Self {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    Config, DEPENDENCIES_ROOT, INIT_ARGUMENT, SandboxFiles, TASK_ROOT, WritablePaths,
+    Config, DEPENDENCIES_ROOT, ENGINE_CACHE, ENGINE_PATH, INIT_ARGUMENT, SandboxFiles, TASK_ROOT, WritablePaths,
     egress_addresses::EgressAddresses,
     etc_files::{ETC_FILES, HOST_NAME},
 };
@@ -135,10 +135,7 @@ pub(super) fn arguments(
         config.readable_paths().iter().for_each(|path| all.bind_from_host(path));
     }
     if let Some(content) = content {
-        content.files.folders().for_each(|(folder, path)| all.bind(folder, path));
-        for (etc, name) in content.etc.iter().flat_map(|etc| ETC_FILES.map(|name| (etc, name))) {
-            all.bind(&etc.join(name), &format!("/etc/{name}"));
-        }
+        all.bind_content(content);
     }
     all.bind(init, INIT_PATH);
     // Both are file systems in memory, whose size is not limited.
@@ -197,6 +194,17 @@ impl BubblewrapArguments {
 
     fn bind(&mut self, source: &Path, target: &str) {
         self.place("--ro-bind", source, Path::new(target));
+    }
+
+    fn bind_content(&mut self, content: &SandboxContent<'_>) {
+        content.files.folders().for_each(|(folder, path)| self.bind(folder, path));
+        for (etc, name) in content.etc.iter().flat_map(|etc| ETC_FILES.map(|name| (etc, name))) {
+            self.bind(&etc.join(name), &format!("/etc/{name}"));
+        }
+        if let Some(engine) = content.files.engine {
+            self.bind(engine.executable, ENGINE_PATH);
+            self.words.extend(["--bind".into(), engine.cache.into(), ENGINE_CACHE.into()]);
+        }
     }
 
     /// Shows a path of the host at the same place. Symbolic links are copied, which costs less than a mount.

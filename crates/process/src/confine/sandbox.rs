@@ -28,6 +28,12 @@ pub const TASK_ROOT: &str = "/var/task";
 /// Where a program sees its dependencies.
 pub const DEPENDENCIES_ROOT: &str = "/opt/dependencies";
 
+/// Where a script sees its engine.
+pub(crate) const ENGINE_PATH: &str = "/opt/dependencies/engine";
+
+/// Where that engine keeps compiled code.
+pub(crate) const ENGINE_CACHE: &str = "/tmp/cache";
+
 /// Without a control group, a process may reserve this much more than its memory, for the stacks of threads and for
 /// buffers that it does not touch. The limit only stops allocations that outrun the node's checks of resident memory.
 const RESERVED_BYTES: u64 = 2 << 30;
@@ -53,6 +59,17 @@ pub struct SandboxFiles<'a> {
     pub dependencies: Option<&'a Path>,
     /// The root file system, instead of the host's programs and libraries.
     pub image: Option<SandboxImage<'a>>,
+    /// The engine of a script.
+    pub engine: Option<SandboxEngine<'a>>,
+}
+
+/// The files of an engine.
+#[derive(Debug, Clone, Copy)]
+pub struct SandboxEngine<'a> {
+    /// The program.
+    pub executable: &'a Path,
+    /// A folder that all processes of the version can change.
+    pub cache: &'a Path,
 }
 
 /// An unpacked image.

@@ -89,6 +89,9 @@ impl ProcessInstance {
             return Err(self.explain_exit(&why));
         }
 
+        if self.template.files.script.is_some() {
+            return Err(format!("its top level did not finish within {limit:?}; {SLOW_START_HINT}"));
+        }
         let missing = match (&check, self.session.extensions.silent().as_slice()) {
             (Some(check), _) => check.missing.lock().clone(),
             (None, []) => {
@@ -132,6 +135,9 @@ impl ProcessInstance {
     /// Adds a hint for the usual causes. Servers that were deployed without `--http` have no `$PORT` and exit
     /// immediately, often without an error message.
     fn explain_exit(&self, why: &str) -> String {
+        if self.template.files.script.is_some() {
+            return why.to_owned();
+        }
         let spec = &self.template.spec;
         let has_exited = why.strip_prefix(PROCESS_ENDED).is_some_and(|status| status.starts_with("exit status"));
         if self.http_port.is_none() && spec.process.handler.is_none() && has_exited {

@@ -1,7 +1,7 @@
 //! The calls that a process is running. A request of the process does not say which of them it belongs to, so what it
 //! inherits is estimated, in a way that never cuts work short.
 
-use onrush_invoke::ParentCall;
+use onrush_invoke::{CallStart, ParentCall};
 use parking_lot::Mutex;
 use slab::Slab;
 use tokio::sync::Notify;
@@ -70,6 +70,8 @@ impl RunningCalls {
         let calls = &mut table.calls;
         let deadline = calls.iter().filter_map(|(_, running)| running.call.deadline).max();
         let is_unambiguous = calls.len() == 1;
+        let earliest = calls.iter().filter_map(|(_, running)| running.call.started).map(CallStart::instant).min();
+        let started = earliest.map(if is_unambiguous { CallStart::Exact } else { CallStart::Earliest });
         let chosen = calls.iter_mut().min_by_key(|(_, running)| (running.pending_requests > 0, running.call.depth));
         let Some((key, running)) = chosen else {
             return AttributedRequest { calls: self, owner: None, parent: ParentCall::default() };
@@ -78,7 +80,7 @@ impl RunningCalls {
         running.pending_requests += 1;
         // A request in the trace of another call would be worse than one without a trace.
         let trace = running.call.trace.clone().filter(|_| is_unambiguous);
-        let parent = ParentCall { depth: running.call.depth, deadline, trace };
+        let parent = ParentCall { depth: running.call.depth, deadline, trace, started };
         AttributedRequest { calls: self, owner: Some((key, running.serial)), parent }
     }
 }
@@ -130,15 +132,18 @@ mod tests {
     #[test]
     fn concurrent_calls_pass_on_the_latest_deadline_and_no_trace() {
         let calls = RunningCalls::default();
+        let start = tokio::time::Instant::now();
         let [early, late] = [1, 9].map(|seconds| ParentCall {
             depth: 0,
             deadline: Some(Deadline::after(Duration::from_secs(seconds))),
             trace: Some(seconds.into()),
+            started: Some(CallStart::Exact(start + Duration::from_millis(seconds))),
         });
         calls.add(early.clone());
         assert_eq!(calls.attribute_request().parent, early);
 
         calls.add(late.clone());
-        assert_eq!(calls.attribute_request().parent, ParentCall { trace: None, ..late });
+        let started = Some(CallStart::Earliest(start + Duration::from_millis(1)));
+        assert_eq!(calls.attribute_request().parent, ParentCall { trace: None, started, ..late });
     }
 }

@@ -17,6 +17,11 @@ pub(super) trait PooledProcess {
     fn id(&self) -> u32;
     /// Whether the process takes no more calls.
     fn has_ended(&self) -> bool;
+    /// Whether the process takes no calls for now.
+    fn is_blocked(&self) -> bool {
+        false
+    }
+
     /// Freezes the process, or resumes it. Happens under the pool's lock, so that no call gets a frozen process.
     fn set_frozen(&self, is_frozen: bool);
 }
@@ -28,6 +33,10 @@ impl PooledProcess for ProcessInstance {
 
     fn has_ended(&self) -> bool {
         self.session.end_reason().is_some() || self.was_killed_while_frozen()
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.liveness.is_blocked()
     }
 
     fn set_frozen(&self, is_frozen: bool) {
@@ -118,7 +127,7 @@ struct PoolMember<P> {
 
 impl<P: PooledProcess> PoolMember<P> {
     fn is_usable(&self) -> bool {
-        self.is_reusable && !self.process.has_ended()
+        self.is_reusable && !self.process.has_ended() && !self.process.is_blocked()
     }
 
     fn add_call(&mut self) -> Arc<P> {

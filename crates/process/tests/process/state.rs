@@ -75,8 +75,7 @@ async fn an_http_server_uses_the_state_too() {
 }
 
 #[tokio::test]
-async fn a_program_without_stores_does_not_learn_where_the_state_is() {
-    let script = r#"while next; do reply "\"${ONRUSH_STATE_URL:-none}\""; done"#;
-    let bench = bench(Config::default(), &format!("{HEAD}{script}")).await;
-    assert_eq!(bench.get_root().await.unwrap(), "none");
+async fn a_program_without_stores_may_use_none() {
+    let program = format!(r#"{HEAD}{STATE}while next; do state GET keys/links/a; reply "\"$code\""; done"#);
+    assert_eq!(bench(Config::default(), &program).await.get_root().await.unwrap(), "403");
 }

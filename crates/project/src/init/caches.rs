@@ -22,6 +22,10 @@ pub(super) fn add_scratch(directory: &Path, project: Project) -> Project {
     let mut paths: Vec<String> = by_file.map(ToString::to_string).collect();
 
     let is_node = project.find_text("runtime").is_some_and(|name| name.starts_with("nodejs"));
+    // A folder of a build has its own `scratch`.
+    if project.find_text("source").is_some() {
+        return project;
+    }
     if is_node && let Ok(package) = NodePackage::read(directory) {
         paths.extend(BY_PACKAGE.iter().filter(|(name, _)| package.depends_on(name)).map(|(_, it)| (*it).to_owned()));
     }

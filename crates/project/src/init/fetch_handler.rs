@@ -1,17 +1,23 @@
-//! Recognises a project that has a fetch handler, as for Workers or with Hono.
+//! Recognises a project that has a fetch handler, as for Workers, with Hono or for `Deno.serve`.
 
 use std::path::Path;
 
 use serde_json::Value;
 
-use super::project::{Project, read_text};
+use super::project::{NewFile, Project, read_text};
 
 /// Entries without their extensions, the likeliest first.
-const ENTRIES: [&str; 6] = ["src/index", "src/worker", "src/main", "index", "worker", "main"];
+const ENTRIES: [&str; 9] =
+    ["src/index", "src/worker", "src/main", "index", "worker", "main", "mod", "src/mod", "server"];
 const EXTENSIONS: [&str; 5] = ["ts", "tsx", "mts", "js", "mjs"];
 
 /// With a default export, one of these in the entry or in `package.json` marks a handler.
 const SIGNS: [&str; 6] = ["fetch", "Response", "hono", "Hono", "itty-router", "wrangler"];
+
+const DENO_CALL: &str = "Deno.serve(";
+
+/// The file that exports the handler of a program for Deno.
+const DENO_ENTRY: &str = "onrush-entry.js";
 
 /// A project that says how to start a server is a program.
 pub(super) fn recognize(directory: &Path) -> Option<Project> {
@@ -28,7 +34,8 @@ pub(super) fn recognize(directory: &Path) -> Option<Project> {
         let has_sign = SIGNS.iter().any(|sign| text.contains(sign) || package_text.contains(sign));
         // Beside a page, a listener belongs to a browser's service worker.
         let has_listener = text.contains("respondWith(") && !directory.join("index.html").is_file();
-        (has_default && has_sign && !text.contains(".listen(")) || has_listener
+        let is_server = text.contains(".listen(") || (name.starts_with("server.") && package["main"] != name.as_str());
+        (has_default && has_sign && !is_server) || has_listener || text.contains(DENO_CALL)
     };
     let named = package["main"].as_str().map(str::to_owned).into_iter();
     let usual = ENTRIES.iter().flat_map(|entry| EXTENSIONS.map(|extension| format!("{entry}.{extension}")));
@@ -36,6 +43,15 @@ pub(super) fn recognize(directory: &Path) -> Option<Project> {
 
     let has_dependencies = package["dependencies"].as_object().is_some_and(|entries| !entries.is_empty());
     let needs_install = has_dependencies && !directory.join("node_modules").is_dir();
-    let project = Project::new("a fetch handler").with("runtime", "js").with("source", entry);
+    let project = Project::new("a fetch handler").with("runtime", "js");
+    let project = if read_text(&directory.join(&entry)).contains(DENO_CALL) {
+        let import = Value::from(format!("./{entry}")).to_string();
+        let text = include_str!("fetch_handler/deno-entry.js.txt").replace("ENTRY", &import);
+        let note = format!("wrote {DENO_ENTRY}, which exports the handler that {entry} passes to Deno.serve");
+        let new_file = Some(NewFile { path: DENO_ENTRY.to_owned(), text });
+        Project { new_file, ..project.with("source", DENO_ENTRY).with_note(note) }
+    } else {
+        project.with("source", entry)
+    };
     Some(project.with_note(needs_install.then(|| "run `npm install` before `onrush up`".to_owned())))
 }

@@ -18,10 +18,12 @@ const SERVER_CALLS: [&str; 2] = [".listen(", "createServer("];
 const HANDLER_FORMS: [&str; 3] = ["exports.handler", "export const handler", "function handler(event"];
 
 /// Commands that serve a front end's sources or files, which the gateway does better.
-const FILE_SERVERS: [&str; 17] = [
+const FILE_SERVERS: [&str; 19] = [
     "react-scripts start",
     "craco start",
     "vite",
+    "next dev",
+    "nuxt dev",
     "vue-cli-service serve",
     "ng serve",
     "astro dev",
@@ -38,19 +40,11 @@ const FILE_SERVERS: [&str; 17] = [
     "live-server",
 ];
 
-/// Frameworks whose build writes a server that no script starts.
-const BUILT_SERVERS: [(&str, &str); 4] = [
-    ("nuxt", "node .output/server/index.mjs"),
-    ("@sveltejs/adapter-node", "node build"),
-    ("@astrojs/node", "node dist/server/entry.mjs"),
-    ("next", "next start"),
-];
-
 const BUILD_OUTPUTS: [&str; 6] = ["dist", "build", "out", "lib", ".next", ".output"];
 
 /// A directory with its `package.json`, if it has one.
 pub(super) struct NodePackage<'a> {
-    directory: &'a Path,
+    pub(super) directory: &'a Path,
     json: Value,
 }
 
@@ -73,6 +67,12 @@ impl<'a> NodePackage<'a> {
 
     pub(super) fn depends_on(&self, name: &str) -> bool {
         ["dependencies", "devDependencies"].iter().any(|key| self.json[key].get(name).is_some())
+    }
+
+    /// The first number in the range of a dependency's versions.
+    pub(super) fn find_major_version(&self, name: &str) -> Option<u32> {
+        let range = ["dependencies", "devDependencies"].iter().find_map(|key| self.json[key][name].as_str())?;
+        range.split(|sign: char| !sign.is_ascii_digit()).find_map(|number| number.parse().ok())
     }
 
     /// Installs the dependencies unless they are there, and runs the script `build`.
@@ -115,12 +115,16 @@ impl<'a> NodePackage<'a> {
         Some(format!("of the locks {}, `{install}` uses one; delete the others", locks.join(" and ")))
     }
 
-    /// `web` is the command of the project's Procfile.
-    pub(super) fn recognize(&self, web: Option<&str>) -> Option<Project> {
+    /// `web`, or else the project's script, unless it is only for development.
+    pub(super) fn find_start<'s>(&'s self, web: Option<&'s str>) -> Option<&'s str> {
         let scripts = ["start:prod", "start"].into_iter().filter_map(|name| self.script(name));
         let start = web.into_iter().chain(scripts).map(|command| self.resolve_script(command)).next();
-        let built = BUILT_SERVERS.iter().find(|(name, _)| self.depends_on(name) && self.script("build").is_some());
-        let command = start.filter(|command| !is_file_server(command)).or(built.map(|(_, command)| *command));
+        start.filter(|command| !is_file_server(command))
+    }
+
+    /// `web` is the command of the project's Procfile or framework.
+    pub(super) fn recognize(&self, web: Option<&str>) -> Option<Project> {
+        let command = self.find_start(web);
         let entry = self.find_entry();
 
         let (runtime, note) = self.choose_runtime();

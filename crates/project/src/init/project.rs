@@ -2,6 +2,8 @@
 
 use std::{fs, io::Read as _, path::Path};
 
+use super::framework::Framework;
+
 /// Interpreters with a framework need more than the default.
 const MEMORY: &str = "256MiB";
 
@@ -18,6 +20,8 @@ pub(super) struct Project {
     pub(super) new_file: Option<NewFile>,
     /// Folders that the build may write, and that the package needs although Git ignores them.
     pub(super) build_outputs: &'static [&'static str],
+    /// The framework whose server runs on Node.js.
+    pub(super) framework: Option<Framework>,
     /// Whether the server publishes the files of the project's directory, so that the manifest must stay out.
     pub(super) serves_directory: bool,
     /// Whether the settings say how the project starts.
@@ -38,6 +42,7 @@ impl Project {
             notes: Vec::new(),
             new_file: None,
             build_outputs: &[],
+            framework: None,
             serves_directory: false,
             is_complete: true,
         }
@@ -45,6 +50,15 @@ impl Project {
 
     pub(super) fn with(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
         self.settings.push((key, value.into()));
+        self
+    }
+
+    /// Replaces the setting, if there is one.
+    pub(super) fn with_new(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
+        match self.settings.iter_mut().find(|(known, _)| *known == key) {
+            Some((_, known)) => *known = value.into(),
+            None => self.settings.push((key, value.into())),
+        }
         self
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{
     caches, fetch_handler, go,
     node::NodePackage,
-    php,
+    node_build, php,
     procfile::Procfile,
     project::{Project, read_text},
     python::{PythonSources, requirements_folder},
@@ -83,6 +83,9 @@ fn recognize_kind(directory: &Path) -> Result<Project, ProjectError> {
     }
 
     let package = NodePackage::read(directory)?;
+    if let Some(project) = node_build::recognize(&package).filter(|_| find_other_server(directory).is_none()) {
+        return Ok(project);
+    }
     // The entry of a front end may have a default export, and may call `fetch`.
     let is_front_end = site::has_bundler(&package) && !package.depends_on("wrangler") && !package.depends_on("hono");
     if let Some(project) = fetch_handler::recognize(directory).filter(|_| !is_front_end) {
@@ -131,7 +134,7 @@ fn recognize_procfile(directory: &Path, procfile: &Procfile) -> Result<Project, 
         }
         let package = NodePackage::read(directory)?;
         if is_node || package.exists() {
-            let server = package.recognize(Some(&procfile.web));
+            let server = package.recognize(Some(&procfile.web)).map(|it| node_build::mark_framework(it, &package));
             if let Some(project) = server.map_or_else(|| site::recognize(directory, &package), |it| Ok(Some(it)))? {
                 return Ok(project);
             }

@@ -30,9 +30,11 @@ struct AssetTable {
     #[serde(default)]
     html_handling: HtmlHandling,
     function_first: Option<FunctionFirst>,
+    #[serde(default)]
+    function_gets_navigations: bool,
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Clone, Deserialize, Serialize)]
 #[serde(untagged, expecting = "expected true, or a list of patterns such as [\"/api/*\"]")]
 pub(super) enum FunctionFirst {
     Always(bool),
@@ -81,7 +83,12 @@ impl<'de> Visitor<'de> for FolderVisitor {
             Some(FunctionFirst::Always(true)) => vec!["/*".to_owned()],
             Some(FunctionFirst::Always(false)) | None => Vec::new(),
         };
-        let options = SiteOptions { not_found: table.not_found, html_handling: table.html_handling, function_first };
+        let options = SiteOptions {
+            not_found: table.not_found,
+            html_handling: table.html_handling,
+            function_first,
+            function_gets_navigations: table.function_gets_navigations,
+        };
         Ok(AssetFolder { options, ..self.visit_str::<M::Error>(&table.directory.to_string_lossy())? })
     }
 }

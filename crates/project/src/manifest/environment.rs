@@ -92,9 +92,9 @@ fn override_function(mut settings: Table, overrides: Table) -> Table {
     } else if overrides.contains_key("source") {
         settings.remove("image");
     }
-    // It names either a cookie or a header.
-    if overrides.contains_key("affinity") {
-        settings.remove("affinity");
+    // `affinity` names either a cookie or a header, and a `define` of one environment must not reach another.
+    for key in ["affinity", "bundle"].into_iter().filter(|key| overrides.contains_key(*key)) {
+        settings.remove(key);
     }
     // `max-age` and `max_age` are one key.
     override_table(&mut settings, overrides.into_iter().map(|(key, value)| (key.replace('-', "_"), value)).collect());

@@ -3,27 +3,40 @@
 mod bindings; // variables, stores, queues and services of one environment
 mod config; // the keys of the file, with their types
 mod entry; // `main` from the scripts of package.json
+mod framework; // what the build of a framework adds
+mod generated; // the file that a build has written
 mod missing_binding; // what cannot exist in Onrush
+mod settings; // `assets` and `bundle`
 
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
+use onrush_js_bundle::BundleRules;
 use onrush_types::Label;
 use serde_json::{Map, Value, json};
 
 pub use self::bindings::BINDINGS_VARIABLE;
-use self::{bindings::WorkerBindings, config::WorkerConfig, missing_binding::MissingBinding};
+use self::{
+    bindings::WorkerBindings, config::WorkerConfig, missing_binding::MissingBinding, settings::InheritedConfig,
+};
+pub(crate) use self::{framework::BuildLayout, generated::project_of_pointer};
+use super::read_limited;
 use crate::derived_name::derive_name;
 
 /// In the order in which Wrangler looks for them.
 pub(crate) const FILE_NAMES: [&str; 3] = ["wrangler.json", "wrangler.jsonc", "wrangler.toml"];
 
 /// Keys that concern only Cloudflare or Wrangler itself.
-const IGNORED_KEYS: &str = "$schema account_id compatibility_date compatibility_flags dev keep_vars limits logpush \
-                            migrations minify observability placement preview_urls send_metrics type \
-                            upload_source_maps workers_dev zone_id";
+const IGNORED_KEYS: &str = "$schema account_id base_dir compliance_region configPath definedEnvironments \
+                            dependencies_instrumentation dev find_additional_modules keep_names keep_vars legacy_env \
+                            limits logpush migrations minify observability placement preserve_file_names preview_urls \
+                            previews python_modules send_metrics type upload_source_maps userConfigPath workers_dev \
+                            zone_id";
+
+/// Builds write these although the project has not set them.
+const DEFAULT_VALUES: [(&str, &str); 2] = [("jsx_factory", "React.createElement"), ("jsx_fragment", "React.Fragment")];
 
 const PAGES_REFUSAL: &str = "is for Cloudflare Pages, which Onrush does not run; make it a Worker: replace \
                              pages_build_output_dir with `assets`, and set `main` to the script that `wrangler pages \
@@ -32,6 +45,8 @@ const PAGES_REFUSAL: &str = "is for Cloudflare Pages, which Onrush does not run;
 /// The content of a Wrangler file.
 pub(crate) struct WranglerFile {
     config: WorkerConfig,
+    /// Empty unless a build has written it.
+    build_notes: Vec<String>,
 }
 
 /// A manifest, with what it leaves out.
@@ -43,14 +58,31 @@ pub(crate) struct Translation {
     missing: BTreeMap<Option<String>, Vec<MissingBinding>>,
 }
 
-/// The Wrangler file in a directory.
+/// The Wrangler file in a directory or, as `wrangler deploy` prefers it, the pointer to that of its build.
 pub(crate) fn find_file(directory: &Path) -> Option<PathBuf> {
+    Some(directory.join(generated::POINTER)).filter(|path| path.is_file()).or_else(|| find_own_file(directory))
+}
+
+fn find_own_file(directory: &Path) -> Option<PathBuf> {
     FILE_NAMES.map(|name| directory.join(name)).into_iter().find(|path| path.is_file())
 }
 
-/// Also for names such as `wrangler.staging.toml` and `api.wrangler.jsonc`.
+/// Also for names such as `wrangler.staging.toml` and `api.wrangler.jsonc`, and for the pointer of a build.
 pub fn is_wrangler_file(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name.to_string_lossy().split('.').any(|part| part == "wrangler"))
+    let has_name = path.file_name().is_some_and(|name| name.to_string_lossy().split('.').any(|it| it == "wrangler"));
+    has_name || project_of_pointer(path).is_some()
+}
+
+/// Of these names, removes those that the Wrangler file in a directory gives to bindings that cannot exist, and returns
+/// a sentence about them.
+pub fn take_missing_bindings(directory: &Path, names: &mut Vec<String>) -> Option<String> {
+    let path = find_own_file(directory)?;
+    let text = read_limited(&path).and_then(onrush_types::decode_text).ok()?;
+    let config = WorkerConfig::parse(&path, &text).ok()?;
+    let keys = std::iter::once(&config).chain(config.env.values()).flat_map(|config| &config.other_keys);
+    let mut bindings: Vec<_> = keys.flat_map(|(key, value)| MissingBinding::list(key, value)).collect();
+    bindings.retain(|binding| names.extract_if(.., |name| *name == binding.name).count() > 0);
+    missing_binding::describe(None, &bindings)
 }
 
 /// Wrangler also takes its environment from a variable. Ignoring that would put a test's code into production.
@@ -61,30 +93,23 @@ pub(crate) fn check_environment(environment: Option<&str>) -> Result<(), String>
     }
 }
 
-/// Dates become text, as they do in Wrangler's JSON.
-fn to_json(value: toml::Value) -> Value {
-    match value {
-        toml::Value::Datetime(date) => date.to_string().into(),
-        toml::Value::Array(items) => items.into_iter().map(to_json).collect(),
-        toml::Value::Table(table) => table.into_iter().map(|(key, value)| (key, to_json(value))).collect(),
-        other => json!(other),
-    }
-}
-
 impl WranglerFile {
     /// The path says whether the text is TOML, and where `package.json` is.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, String> {
-        let document: Value = if path.extension().is_some_and(|extension| extension == "toml") {
-            to_json(toml::from_str(text).map_err(|error| error.to_string())?)
-        } else {
-            onrush_js_bundle::parse_jsonc(text).map_err(|error| error.to_string())?
-        };
-        let mut config: WorkerConfig = serde_path_to_error::deserialize(document).map_err(|error| error.to_string())?;
+        if let Some(project) = project_of_pointer(path) {
+            return generated::follow_pointer(project, text);
+        }
+        let mut config = WorkerConfig::parse(path, text)?;
         if config.main.is_none() {
             let is_wrangler_1 = config.other_keys.contains_key("type");
             config.main = path.parent().and_then(|directory| entry::find_in_package(directory, is_wrangler_1));
         }
-        Ok(Self { config })
+        Ok(Self { config, build_notes: Vec::new() })
+    }
+
+    /// Whether a build has written it.
+    pub(crate) fn is_generated(&self) -> bool {
+        !self.build_notes.is_empty()
     }
 
     /// A project for Pages has neither.
@@ -98,7 +123,7 @@ impl WranglerFile {
             let name = config.name.as_deref()?;
             Some(name.strip_suffix(&format!("-{environment}")).unwrap_or(name))
         });
-        to_label(self.config.name.as_deref().or(borrowed)?).ok()
+        to_label(self.config.top_level_name.as_deref().or(self.config.name.as_deref()).or(borrowed)?).ok()
     }
 
     /// `build` is used unless the file has its own command.
@@ -109,7 +134,13 @@ impl WranglerFile {
         if !self.has_code_or_assets() {
             return Err("has neither `main` nor `assets`; add `main` with the path of the script".to_owned());
         }
-        let mut translation = Translation::default();
+        if let Some(built) = &self.config.target_environment {
+            return Err(format!(
+                "the build is for the environment {built}; deploy it with `onrush up --env {built}`, or build it \
+                 without CLOUDFLARE_ENV"
+            ));
+        }
+        let mut translation = Translation { notes: self.build_notes.clone(), ..Translation::default() };
         let mut function = self.translate_function(name, &self.config, None, &mut translation)?;
         function.retain(|_, value| *value != json!([]) && *value != json!({}));
         if let Some(build) = build {
@@ -154,11 +185,22 @@ impl WranglerFile {
             let folder = config.build.cwd.as_ref().map(|folder| format!("cd '{folder}' && ")).unwrap_or_default();
             function.insert("build".to_owned(), format!("{folder}{command}").into());
         }
-        if let Some(assets) = &config.assets {
-            function.insert("assets".to_owned(), json!(assets));
+        let inherited = InheritedConfig { own: config, top: &self.config };
+        let top_level = InheritedConfig { own: &self.config, top: &self.config };
+        let before = if environment.is_some() { top_level.translate_assets()? } else { None };
+        if let Some(mut assets) = inherited.translate_assets()?.filter(|assets| Some(assets) != before.as_ref()) {
+            settings::hide_inherited_assets(&mut assets, &before.unwrap_or_default());
+            function.insert("assets".to_owned(), assets);
         }
         if config.main.is_none() && self.config.main.is_none() {
             return Ok(function);
+        }
+
+        function.extend(config.engine.map(|engine| ("engine".to_owned(), json!(engine))));
+        let bundle = inherited.translate_bundle();
+        let before = if environment.is_some() { top_level.translate_bundle() } else { BundleRules::default() };
+        if bundle != before {
+            function.insert("bundle".to_owned(), json!(bundle));
         }
 
         let mut bindings = WorkerBindings::read(name, config, environment)?;
@@ -195,7 +237,11 @@ impl Translation {
     fn check_keys(&mut self, config: &WorkerConfig, environment: Option<&str>) {
         let place = environment.map(|name| format!("env.{name}.")).unwrap_or_default();
         for (key, value) in &config.other_keys {
-            if let Some(bindings) = MissingBinding::list(key, value) {
+            let bindings = MissingBinding::list(key, value);
+            if is_empty(value) || DEFAULT_VALUES.contains(&(key.as_str(), value.as_str().unwrap_or_default())) {
+                continue;
+            }
+            if !bindings.is_empty() {
                 self.add_missing(environment, bindings);
             } else if matches!(key.as_str(), "route" | "routes") {
                 self.notes.push(format!("{place}{key} is not used; hosts need a [[route]] in onrush.toml"));
@@ -206,6 +252,15 @@ impl Translation {
         if config.namespace.is_some() && environment.is_none() {
             self.notes.push("namespace is not used".to_owned());
         }
+    }
+}
+
+/// Builds write each key, also if it lists nothing.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.is_empty(),
+        Value::Object(table) => table.values().all(is_empty),
+        other => other.is_null(),
     }
 }
 

@@ -6,12 +6,14 @@ mod private_files; // credentials and backups
 use std::{
     collections::HashSet,
     fs, io,
-    path::{Component, Path, PathBuf},
+    path::{Path, PathBuf},
 };
 
 use bytesize::ByteSize;
 use ignore::DirEntry;
-use onrush_assets::{IgnoreFile, IgnoreList, MAX_FILES, MAX_SITE_BYTES, NotFound, SiteOptions, SiteSource, SourceFile};
+use onrush_assets::{
+    IgnoreFile, IgnoreList, MAX_FILES, MAX_SITE_BYTES, NotFound, SiteOptions, SiteSource, SourceFile, is_built_code,
+};
 use onrush_types::{Code, decode_text};
 
 use self::ignore_files::SiteWalk;
@@ -132,6 +134,7 @@ struct FolderListing {
     bytes: u64,
     left_out: Vec<String>,
     ignored_by_git: Vec<String>,
+    hidden: Vec<String>,
     ignore_files: Vec<IgnoreFile>,
 }
 
@@ -147,17 +150,18 @@ impl FolderListing {
             return Err(why.to_owned().into());
         }
 
-        let walk = SiteWalk::new(&root, &folder.project);
+        let walk = SiteWalk::new(&root, &folder.project)?;
         let mut listing = Self { root, code, ..Self::default() };
         let mut visited = HashSet::from([listing.root.clone()]);
         for entry in walk.entries() {
             let entry = entry.map_err(|error| format!("{error}; remove it, or list it in {IGNORE_FILE}"))?;
-            listing.add(&entry)?;
+            listing.add(&entry, &walk)?;
             visited.insert(entry.into_path());
         }
         let own_rules = walk.read_own_rules(&visited)?;
         listing.refuse_private_files(&IgnoreList::new(&own_rules)?)?;
         listing.ignore_files = [walk.read_git_rules(&visited)?, own_rules].concat();
+        listing.hidden = walk.list_hidden(&visited);
         listing.ignored_by_git = walk.list_ignored_by_git(visited);
 
         if listing.files.is_empty() {
@@ -191,13 +195,13 @@ impl FolderListing {
         }
     }
 
-    fn add(&mut self, entry: &DirEntry) -> Result<(), FolderRefusal> {
+    fn add(&mut self, entry: &DirEntry, walk: &SiteWalk) -> Result<(), FolderRefusal> {
         let relative = entry.path().strip_prefix(&self.root).unwrap_or(entry.path());
         let refuse = |why: &str| format!("{relative:?} {why}; remove it, or list it in {IGNORE_FILE}").into();
         let name = relative.to_str().filter(|name| !name.contains(|sign: char| sign.is_control() || sign == '\\'));
         let name = name.ok_or_else(|| refuse("has a backslash, a control character or invalid UTF-8 in its name"))?;
         let location = entry.path().canonicalize().map_err(|error| refuse(&format!("cannot be read: {error}")))?;
-        let Some(target) = location.strip_prefix(&self.root).ok().filter(|target| is_published(target)) else {
+        let Some(target) = location.strip_prefix(&self.root).ok().filter(|target| walk.is_published(target)) else {
             return Err(refuse("is a link that leaves the published files"));
         };
         let metadata = fs::metadata(&location).map_err(|error| refuse(&format!("cannot be read: {error}")))?;
@@ -264,6 +268,13 @@ impl FolderListing {
             let names = join_names(&self.left_out);
             report(Note::Info(format!("{shown}: not published, as they may have credentials: {names}")));
         }
+        if let Some(first) = self.hidden.first() {
+            report(Note::Info(format!(
+                "{shown}: not published, as their names start with a dot: {}. To publish one, add a line such as \
+                 !/{first} to {IGNORE_FILE}",
+                join_names(&self.hidden)
+            )));
+        }
         if let Some(first) = self.ignored_by_git.first() {
             report(Note::Info(format!(
                 "{shown}: not published, as Git ignores them: {}. To publish one, add a line such as !/{first} \
@@ -274,13 +285,16 @@ impl FolderListing {
     }
 }
 
-/// Whether a path within the folder may be published, by its names alone.
-fn is_published(path: &Path) -> bool {
-    path.components().map(Component::as_os_str).enumerate().all(|(depth, name)| {
-        let name = name.to_string_lossy();
-        let is_hidden = name.starts_with('.') && name != ".well-known";
+/// Whether a path within the folder may be published, by its names alone. `rules` are those of the folder's own
+/// [`IGNORE_FILE`]. Bundlers name chunks after folders such as `.pnpm`, so such a file is not hidden.
+fn is_published(path: &Path, rules: &IgnoreList) -> bool {
+    path.ancestors().all(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_wanted =
+            || name == ".well-known" || is_built_code(&name) || rules.includes_by_name(&format!("/{}", path.display()));
+        let is_hidden = name.starts_with('.') && !is_wanted();
         let is_manifest = MANIFESTS.iter().any(|manifest| manifest.eq_ignore_ascii_case(&name));
-        !(is_hidden || is_manifest || (depth == 0 && UNPUBLISHED.contains(&&*name)))
+        !(is_hidden || is_manifest || UNPUBLISHED.iter().any(|top| path == Path::new(top)))
     })
 }
 
@@ -314,6 +328,18 @@ mod tests {
         symlink(".well-known/x", folder.path().join("link")).unwrap();
         let paths = publish(folder.path(), Some(&folder.path().join("worker.ts"))).unwrap();
         assert_eq!(paths, ["/.well-known/x", "/a/ü ?.txt", "/link"]);
+    }
+
+    #[test]
+    fn a_hidden_file_is_published_if_a_bundler_or_a_rule_has_named_it() {
+        let folder =
+            folder_with(&["a/.pnpm-BxK3_a9Z.js", "a/.b.js", ".c/d.woff2", ".e/f", ".vite/manifest.json", ".env"]);
+        fs::write(folder.path().join(IGNORE_FILE), "!.*").unwrap();
+        let listing = FolderListing::read(&AssetFolder::new(folder.path().to_owned()), None, &drop).ok().unwrap();
+        assert_eq!(listing.hidden, [".c", ".e", "a/.b.js"]);
+        assert_eq!(publish(folder.path(), None).unwrap(), ["/a/.pnpm-BxK3_a9Z.js"]);
+        fs::write(folder.path().join(IGNORE_FILE), "!/.c\n!.b.js").unwrap();
+        assert_eq!(publish(folder.path(), None).unwrap(), ["/.c/d.woff2", "/a/.b.js", "/a/.pnpm-BxK3_a9Z.js"]);
     }
 
     #[test]

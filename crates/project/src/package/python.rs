@@ -84,7 +84,7 @@ pub fn install_for_platform(
 pub fn create_launcher(minor: u8) -> Result<LocalArtifact, ProjectError> {
     let folder = ScratchDirectory::new("python")?;
     scripts::write_launcher(&folder.path().join(SITE_PACKAGES), minor)?;
-    LocalArtifact::new(Path::new("python"), create_zip(&PackageEntries::collect(folder.path())?)?)
+    LocalArtifact::new(Path::new("python"), create_zip(PackageEntries::collect(folder.path())?)?)
 }
 
 fn install_plan(
@@ -107,7 +107,7 @@ fn install_plan(
         let names = join_names(&package.credentials);
         report(Note::Info(format!("left out of the dependencies, because it may have credentials: {names}")));
     }
-    let zip = create_zip(&package)?;
+    let zip = create_zip(package)?;
     if let Some(entry) = entry
         && distributions.iter().all(|distribution| distribution.is_determined_by(plan))
     {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use onrush_types::{
-    Affinity, ArtifactRef, AsyncPolicy, Digest, FlowLimits, FunctionName, FunctionSpec, ImageRef, Limits, ProcessSpec,
-    QueueLimits, RuntimeKind, to_millis,
+    Affinity, ArtifactRef, AsyncPolicy, Digest, FlowLimits, FunctionName, FunctionSpec, ImageRef, Limits, Pictures,
+    ProcessSpec, QueueLimits, RuntimeKind, to_millis,
 };
 
 use super::invalid;
@@ -60,6 +60,18 @@ impl TryFrom<internal::ImageRef> for ImageRef {
     }
 }
 
+impl From<Pictures> for internal::Pictures {
+    fn from(Pictures { widths, qualities, remote, fonts }: Pictures) -> Self {
+        Self { widths, qualities, remote, fonts }
+    }
+}
+
+impl From<internal::Pictures> for Pictures {
+    fn from(internal::Pictures { widths, qualities, remote, fonts }: internal::Pictures) -> Self {
+        Self { widths, qualities, remote, fonts }
+    }
+}
+
 impl From<&FunctionSpec> for internal::FunctionSpec {
     fn from(spec: &FunctionSpec) -> Self {
         let Limits { timeout, memory, concurrency, reuse, streaming } = spec.limits;
@@ -70,6 +82,7 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
         };
         Self {
             runtime: spec.runtime.name().to_owned(),
+            engine: if spec.engine.is_snapshot() { String::new() } else { spec.engine.to_string() },
             artifact: Some(spec.artifact.into()),
             timeout_ms: to_millis(timeout),
             memory_bytes: memory,
@@ -87,6 +100,7 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             databases: spec.databases.clone(),
             warm_up: spec.warm_up.clone(),
             fetch_cache: spec.fetch_cache,
+            pictures: spec.pictures.clone().map(Into::into),
             assets: spec.assets.map(Into::into),
             http: spec.process.http,
             instance_concurrency: spec.process.calls.unwrap_or(0),
@@ -164,9 +178,11 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
         let runtime = RuntimeKind::from_name(&wire.runtime);
         let port = u16::try_from(wire.port).map_err(|_| invalid(WHAT, "port"))?;
         let managed = non_empty(wire.managed_runtime).map(|name| name.parse()).transpose();
+        let engine = non_empty(wire.engine).map(|name| name.parse()).transpose();
         let cookie = non_empty(wire.affinity_cookie).map(Affinity::Cookie);
         Ok(Self {
             runtime: runtime.ok_or_else(|| invalid(WHAT, "runtime"))?,
+            engine: engine.map_err(|_| invalid(WHAT, "engine"))?.unwrap_or_default(),
             artifact: wire.artifact.ok_or_else(|| invalid(WHAT, "artifact"))?.try_into()?,
             limits: Limits {
                 timeout: Duration::from_millis(wire.timeout_ms),
@@ -185,6 +201,7 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
             databases: wire.databases,
             warm_up: wire.warm_up,
             fetch_cache: wire.fetch_cache,
+            pictures: wire.pictures.map(Into::into),
             assets: wire.assets.map(TryInto::try_into).transpose()?,
             idempotent: wire.idempotent,
             process: ProcessSpec {

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use onrush_invoke::{CacheOptions, CoalesceOptions, SharingKey, SharingOptions, SharingScope};
+use onrush_invoke::{
+    CacheOptions, CoalesceOptions, Compression, CompressionLevel, ContentCoding, SharingKey, SharingOptions,
+    SharingScope,
+};
 
 use super::to_micros;
 use crate::{FormatError, internal as pb};
@@ -28,6 +31,13 @@ pub(super) fn encode_sharing(sharing: &SharingOptions) -> Option<pb::SharingOpti
             }),
             largest: sharing.largest,
             timeout_us: sharing.timeout.map(to_micros),
+            client_path: sharing.client_path.as_ref().map(ToString::to_string).unwrap_or_default(),
+            is_for_any_host: sharing.is_for_any_host,
+            compression: sharing.compression.map(|compression| pb::Compression {
+                coding: compression.coding.name().to_owned(),
+                level: compression.level as u32,
+                min_size: compression.min_size.into(),
+            }),
         }),
     }
 }
@@ -35,6 +45,7 @@ pub(super) fn encode_sharing(sharing: &SharingOptions) -> Option<pb::SharingOpti
 /// Decodes the options.
 pub(super) fn decode_sharing(sharing: pb::SharingOptions) -> Result<SharingOptions, FormatError> {
     let key = <[u8; 32]>::try_from(&*sharing.key);
+    let client_path = (!sharing.client_path.is_empty()).then(|| sharing.client_path.parse()).transpose();
     Ok(SharingOptions {
         key: SharingKey(key.map_err(|_| FormatError::Field { what: "SharingOptions", field: "key" })?),
         scope: SharingScope::Cluster,
@@ -52,6 +63,19 @@ pub(super) fn decode_sharing(sharing: pb::SharingOptions) -> Result<SharingOptio
         }),
         largest: sharing.largest,
         timeout: sharing.timeout_us.map(Duration::from_micros),
+        client_path: client_path.map_err(|_| FormatError::Field { what: "SharingOptions", field: "client_path" })?,
+        is_for_any_host: sharing.is_for_any_host,
+        compression: sharing.compression.as_ref().and_then(decode_compression),
+    })
+}
+
+/// `None` for a form that this build does not know. The gateway then compresses the reply itself.
+fn decode_compression(compression: &pb::Compression) -> Option<Compression> {
+    let levels = [CompressionLevel::Fast, CompressionLevel::Default, CompressionLevel::Best];
+    Some(Compression {
+        coding: ContentCoding::from_name(&compression.coding)?,
+        level: levels.into_iter().find(|level| *level as u32 == compression.level)?,
+        min_size: compression.min_size.try_into().ok()?,
     })
 }
 
@@ -75,8 +99,16 @@ mod tests {
             }),
             largest: 5,
             timeout: Some(second * 6),
+            client_path: Some("/a?b".parse().unwrap()),
+            is_for_any_host: true,
+            compression: Some(Compression {
+                coding: ContentCoding::Brotli,
+                level: CompressionLevel::Best,
+                min_size: 7,
+            }),
         };
-        let empty = SharingOptions { coalesce: None, cache: None, timeout: None, ..full };
+        let empty =
+            SharingOptions { coalesce: None, cache: None, timeout: None, client_path: None, compression: None, ..full };
         for sharing in [full.clone(), empty] {
             assert_eq!(decode_sharing(encode_sharing(&sharing).unwrap()).unwrap(), sharing);
         }

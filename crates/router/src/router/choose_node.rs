@@ -166,8 +166,8 @@ impl Router {
             allows_excluded: false,
             low_cap: cap.filter(|cap| usize::try_from(*cap).is_ok_and(|cap| cap < endpoints.list.len())),
             calls_per_process: version
-                .filter(|version| version.spec.runtime == RuntimeKind::Process)
-                .map(|version| calls_per_process(&version.spec.process)),
+                .filter(|version| version.spec.has_processes())
+                .map(|version| calls_per_process(&version.spec)),
             now: self.micros_since_start(Instant::now()),
         }
     }
@@ -210,8 +210,9 @@ impl Router {
 
 /// How many concurrent calls one process takes. A worker's own default for HTTP servers may differ, which only changes
 /// how soon calls spread.
-fn calls_per_process(process: &ProcessSpec) -> u32 {
-    process.calls.unwrap_or(if process.http { ProcessSpec::DEFAULT_SERVER_CALLS } else { 1 })
+fn calls_per_process(spec: &onrush_types::FunctionSpec) -> u32 {
+    let is_server = spec.process.http || spec.runtime == RuntimeKind::Js;
+    spec.process.calls.unwrap_or(if is_server { ProcessSpec::DEFAULT_SERVER_CALLS } else { 1 })
 }
 
 /// The key of the latency and of the warm nodes of a version.

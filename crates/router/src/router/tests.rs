@@ -602,6 +602,9 @@ async fn calls_that_share_in_the_cluster_go_to_the_owner_of_their_key_or_the_nex
             cache: None,
             largest: 0,
             timeout: None,
+            client_path: None,
+            is_for_any_host: false,
+            compression: None,
         };
         Invocation { sharing: Some(Box::new(sharing)), ..call(Body::empty()) }
     };

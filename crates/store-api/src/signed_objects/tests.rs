@@ -1,6 +1,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 
 use http::{HeaderName, HeaderValue, header};
+use onrush_kv::fake::FakeKeyValueStore;
 use onrush_types::{Code, StoreName};
 
 use super::*;
@@ -20,7 +21,7 @@ impl Fixture {
     fn new() -> Self {
         let clock = Arc::new(FakeClock::at(1_000_000));
         let objects = Arc::new(FakeObjectStore::default());
-        let signed = SignedObjects::new(objects.clone(), clock.clone());
+        let signed = SignedObjects::new(objects.clone(), Arc::<FakeKeyValueStore>::default(), clock.clone());
         Self { clock, objects, signed }
     }
 
@@ -63,6 +64,7 @@ fn grant(action: UrlAction) -> UrlGrant {
         max_bytes: None,
         ttl_seconds: None,
         filename: None,
+        nonce: None,
     }
 }
 
@@ -165,4 +167,29 @@ async fn a_url_for_an_internal_store_is_refused() {
     internal.name.store.name = "onrush-calls".parse().unwrap();
     let refused = fixture.send(Method::GET, &fixture.sign_grant(&internal), None, "").await.unwrap_err();
     assert!(refused.code() == Code::Forbidden && refused.to_string().contains("internal"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_single_use_url_stores_one_upload_and_survives_refused_ones() {
+    let fixture = Fixture::new();
+    let once = UrlGrant { nonce: Some("n1".to_owned()), max_bytes: Some(4), ..grant(UrlAction::Put) };
+    let url = fixture.sign_grant(&once);
+    let upload = async |url: &str, header, body| {
+        fixture
+            .send(Method::PUT, url, header, body)
+            .await
+            .map(|response| response.status().as_u16())
+            .map_err(|error| error.code())
+    };
+    assert_eq!(upload(&url, None, "too large").await, Err(Code::TooLarge));
+    assert_eq!(upload(&url, Some((header::IF_MATCH, "*")), "one").await, Ok(412));
+    assert_eq!(upload(&url, None, "one").await, Ok(200));
+    assert_eq!(upload(&url, None, "two").await, Err(Code::Forbidden));
+
+    assert!(fixture.objects.delete(&once.name).await.unwrap());
+    for url in [url.clone(), url.replace("&once=n1", ""), url.replace("once=n1", "once=n2"), format!("{url}&once=n2")] {
+        assert_eq!(upload(&url, None, "two").await, Err(Code::Forbidden), "{url}");
+    }
+    let next = fixture.sign_grant(&UrlGrant { nonce: Some("n2".to_owned()), ..once });
+    assert_eq!(upload(&next, None, "two").await, Ok(200));
 }

@@ -14,6 +14,7 @@ fn grant(action: UrlAction, key: &str) -> UrlGrant {
         max_bytes: None,
         ttl_seconds: None,
         filename: None,
+        nonce: None,
     }
 }
 

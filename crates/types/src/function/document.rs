@@ -23,6 +23,10 @@ macro_rules! with_function_settings {
         $crate::append_settings! {
             { $($definition)* }
 
+            /// The engine of a script: snapshot, or v8 for speed and Node's modules. Default: snapshot, if it can run the code.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[arg(long, value_name = "ENGINE", requires = "code")]
+            engine: Option<$crate::ScriptEngine>,
             /// Time limit of a call, queueing included, such as 5s. Default: 30s.
             #[serde(default, with = "humantime_serde")]
             #[schema(value_type = Option<String>)]
@@ -127,6 +131,14 @@ macro_rules! with_function_settings {
             #[serde(default, alias = "fetch-cache", skip_serializing_if = "std::ops::Not::not")]
             #[arg(long, requires = "code")]
             fetch_cache: bool,
+            /// The nodes resize the function's pictures at /cdn-cgi/image/, and its code gets env.IMAGES.
+            #[serde(
+                default,
+                deserialize_with = "onrush_types::Pictures::deserialize_setting",
+                skip_serializing_if = "Option::is_none"
+            )]
+            #[arg(skip)]
+            pictures: Option<$crate::Pictures>,
             /// Requests that a script handles before its snapshot, such as "GET /health". JSON may follow as the body.
             #[serde(default, alias = "warm-up", skip_serializing_if = "Vec::is_empty")]
             #[arg(long, value_name = "REQUEST", requires = "code")]
@@ -252,6 +264,7 @@ impl FunctionSettings {
         let defaults = Limits::default();
         FunctionSpec {
             runtime: runtime.kind(),
+            engine: self.engine.unwrap_or_default(),
             artifact,
             limits: Limits {
                 timeout: self.timeout.unwrap_or(defaults.timeout),
@@ -271,6 +284,7 @@ impl FunctionSettings {
             assets: (runtime.kind() == RuntimeKind::Static).then_some(artifact),
             warm_up: self.warm_up,
             fetch_cache: self.fetch_cache,
+            pictures: self.pictures,
             idempotent: self.idempotent,
             process,
             async_policy: AsyncPolicy {

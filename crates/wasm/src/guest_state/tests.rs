@@ -19,7 +19,7 @@ fn guest_state() -> GuestState {
     let artifact = onrush_types::ArtifactRef { digest: onrush_types::Digest([1; 32]), size: 1 };
     let spec = Arc::new(onrush_types::FunctionSpec::new(onrush_types::RuntimeKind::Wasm, artifact));
     let platform = PlatformAccess::new(state.platform.clone(), name.clone(), spec);
-    GuestState { stores: Ok(StateAccess { state, namespace: name.namespace, scope }), platform }
+    GuestState { stores: Ok(StateAccess { state, namespace: name.namespace, scope }), platform, has_variable: true }
 }
 
 fn request(method: &str, path: &str, body: &'static str) -> Request<WasiBody> {

@@ -74,7 +74,7 @@ impl VersionCache {
     }
 
     /// Only the download has a time limit here. The rest waits for a core on a busy node, and the runtimes bound it.
-    async fn run_preparation(&self, version: &CachedVersion) -> Result<Arc<dyn Prepared>, InvokeError> {
+    async fn run_preparation(self: &Arc<Self>, version: &CachedVersion) -> Result<Arc<dyn Prepared>, InvokeError> {
         let definition = &version.definition;
         let kind = definition.spec.runtime;
         let mut runtimes = self.resources.runtimes.iter().zip(&self.parallel);
@@ -84,12 +84,17 @@ impl VersionCache {
 
         let artifacts = &*self.resources.artifacts;
         let download = async {
-            let path = artifacts.open(definition.spec.artifact).await?;
+            let path = if version.is_built_in() {
+                self.open_built_in().await?
+            } else {
+                artifacts.open(definition.spec.artifact).await?
+            };
             Ok::<_, ArtifactError>((path, open_further_artifacts(artifacts, &definition.spec).await?))
         };
         let limit = self.config.prepare_timeout;
         let late = |_| unavailable(format!("the download took longer than {limit:?} ([tune.worker] prepare-timeout)"));
         let (path, files) = timeout(limit, download).await.map_err(late)?.map_err(artifact_error)?;
+        runtime.install(&definition.spec).await.map_err(prepare_error)?;
 
         // Acquired after the download, so that a slow peer does not keep other versions from being compiled.
         let permit = parallel.acquire().await.map_err(|_| unavailable("this node is stopping"))?;
@@ -106,6 +111,10 @@ impl VersionCache {
         };
         let prepared = runtime.prepare(artifact).await.map_err(prepare_error)?;
         drop(permit);
+        // Otherwise the first picture would wait for the compiler.
+        if let Some(component) = self.built_in_for(definition) {
+            self.prepare(&component).await?;
+        }
 
         // While an earlier version serves the calls, none of them has to wait for the first instance.
         if self.ready_before(version).is_some() {

@@ -1,26 +1,14 @@
 //! Thumbnails.
 
-use fast_image_resize::{PixelType, ResizeOptions, Resizer, images::Image};
 use image::RgbaImage;
+use onrush_picture_files::{Window, resize};
 
-use crate::{
-    error::{Error, Result},
-    picture::Size,
-};
+use crate::{error::Result, picture::Size};
 
 /// Shrinks a picture with a Lanczos filter until it fits. One that fits already is not enlarged.
 pub fn shrink(pixels: RgbaImage, bounds: Size) -> Result<RgbaImage> {
-    let size = pixels.dimensions();
-    let (width, height) = fit(size, bounds);
-    if (width, height) == size {
-        return Ok(pixels);
-    }
-    // Weighting by alpha needs a copy of the picture, which an opaque one can do without.
-    let options = ResizeOptions::new().use_alpha(pixels.pixels().any(|pixel| pixel[3] < u8::MAX));
-    let source = Image::from_vec_u8(size.0, size.1, pixels.into_raw(), PixelType::U8x4).map_err(Error::internal)?;
-    let mut small = Image::new(width, height, PixelType::U8x4);
-    Resizer::new().resize(&source, &mut small, &options).map_err(Error::internal)?;
-    Ok(RgbaImage::from_raw(width, height, small.into_vec()).expect("the buffer has four bytes per pixel"))
+    let size = fit(pixels.dimensions(), bounds);
+    Ok(if size == pixels.dimensions() { pixels } else { resize(&pixels, Window::WHOLE, size)? })
 }
 
 fn fit((width, height): Size, bounds: Size) -> Size {

@@ -11,11 +11,7 @@ use heic_rs::{
 };
 use image::{Rgba, RgbaImage, imageops::crop_imm, metadata::Orientation};
 
-use super::{
-    Size, count_pixels,
-    decode::{Decoded, check_size},
-    orientation,
-};
+use super::{Profile, Size, check_size, count_pixels, orientation};
 use crate::error::{Error, Result};
 
 /// The brands of image sequences, which may contain a still picture as their cover.
@@ -50,7 +46,7 @@ pub fn recognize(file: &[u8]) -> bool {
 }
 
 /// Decodes the primary picture, without its thumbnails, depth maps and gain maps.
-pub fn decode(file: &[u8], max_pixels: u64) -> Result<Decoded> {
+pub fn decode(file: &[u8], max_pixels: u64) -> Result<(RgbaImage, Profile)> {
     if file.as_chunks().0.get(2).is_some_and(|brand| SEQUENCE_BRANDS.contains(&brand)) {
         return Err(Error::Animation);
     }
@@ -77,7 +73,7 @@ pub fn decode(file: &[u8], max_pixels: u64) -> Result<Decoded> {
 
     // An orientation in EXIF only repeats the transforms.
     let pixels = properties.transforms.iter().try_fold(pixels, apply_transform)?;
-    Ok(Decoded { pixels, orientation: Orientation::NoTransforms, icc })
+    Ok((pixels, Profile::from_icc(icc)))
 }
 
 /// Decodes an item tile by tile, so that a photo of a phone needs little memory beside its pixels.

@@ -94,6 +94,9 @@ async fn functions_that_can_never_run_are_refused() {
     bench.control.lacks.lock().unwrap().extend([IsolationLayer::Landlock, IsolationLayer::Cgroups]);
     let why = refused(&bench, process.clone(), Code::BadRequest).await;
     assert!(why.contains("the node node-1 lacks landlock") && why.contains("Delegate=yes"), "{why}");
+    let mut script = request_for(artifact);
+    (script.spec.runtime, script.spec.engine) = (RuntimeKind::Js, onrush_types::ScriptEngine::V8);
+    assert!(refused(&bench, script, Code::BadRequest).await.contains("engine: \"v8\" needs isolation"));
     bench.control.lacks.lock().unwrap().clear();
     assert!(refused(&bench, process, Code::Unavailable).await.contains("runs no process functions"));
 

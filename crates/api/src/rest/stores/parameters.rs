@@ -59,6 +59,8 @@ pub(super) struct Grant {
     max: Option<String>,
     /// For uploads: the permitted media type, such as `image/*`.
     r#type: Option<String>,
+    /// For uploads: the URL permits only one.
+    once: Option<bool>,
 }
 
 #[derive(IntoParams)]

@@ -88,24 +88,6 @@ async fn the_routes_ttl_never_overrides_the_replys_own_directives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_range_is_passed_through_and_never_stored() {
-    let function = FakeFunction::new(|_, call| async move {
-        let part = call.request.headers().contains_key("range");
-        Ok(response(
-            if part { 206 } else { 200 },
-            &[("cache-control", "max-age=60")],
-            if part { "part" } else { "whole" },
-        ))
-    });
-    let shared = shared(&function);
-    let part = (206, "onrush; fwd=bypass".into(), "part".into());
-    assert_eq!(fetch(&shared, &both(), &[("range", "bytes=0-1")]).await, part);
-    assert_eq!(fetch(&shared, &both(), &[]).await.2, "whole");
-    assert_eq!(fetch(&shared, &both(), &[("range", "bytes=0-1")]).await, part);
-    assert_eq!(fetch(&shared, &both(), &[]).await.1, "onrush; hit; ttl=60");
-}
-
-#[tokio::test(start_paused = true)]
 async fn each_variant_is_stored_separately() {
     let function = FakeFunction::new(|index, call| async move {
         let language = call.request.headers().get("accept-language").map_or("none", |value| value.to_str().unwrap());
@@ -483,7 +465,7 @@ async fn only_a_fresh_reply_for_the_same_variant_is_found_before_a_call() {
     let hit = find(&cache, &cached(), &[]).unwrap();
     assert_eq!(read(hit).await, (200, "onrush; hit; ttl=60".into(), "reply 1".into()));
     assert!(find(&cache, &cached(), &[("accept", "text/html")]).is_none());
-    assert!(find(&cache, &cached(), &[("range", "bytes=0-1")]).is_none());
+    assert_eq!(read(find(&cache, &cached(), &[("range", "bytes=0-1")]).unwrap()).await.2, "re");
     assert!(find(&cache, &coalesced(), &[]).is_none());
     assert!(find(&cache, &SharingOptions { scope: SharingScope::Cluster, ..cached() }, &[]).is_none());
     let obeying = SharingOptions { cache: Some(CacheOptions { obey_request: true, ..caching() }), ..cached() };

@@ -20,8 +20,9 @@ async fn cluster_scope_executes_once_and_gateway_scope_once_per_gateway() {
         let workers: Vec<_> =
             (0..3).map(|_| shared_with(Config::default(), &function, SharingScope::Cluster)).collect();
         let routes: Arc<dyn Invoke> = Arc::new(OwnerRouter(workers));
-        let gateways: Vec<_> =
-            (0..3).map(|_| CachingInvoke::new(Config::default(), Arc::clone(&routes), SharingScope::Gateway)).collect();
+        let gateways: Vec<_> = (0..3)
+            .map(|_| CachingInvoke::new(Config::default(), parts(), Arc::clone(&routes), SharingScope::Gateway))
+            .collect();
         let sharing = SharingOptions { scope, ..both() };
         let (one, two, three) = tokio::join!(
             fetch_many(&gateways[0], &sharing, 1_000),

@@ -5,7 +5,7 @@ use super::*;
 type BodySender = mpsc::Sender<Result<Bytes, BodyError>>;
 
 /// A function whose bodies a test sends chunk by chunk; each call gets its own.
-fn streaming(headers: Headers, length: Option<u64>) -> (Arc<FakeFunction>, mpsc::Receiver<BodySender>) {
+pub(super) fn streaming(headers: Headers, length: Option<u64>) -> (Arc<FakeFunction>, mpsc::Receiver<BodySender>) {
     let (bodies, taken) = mpsc::channel(100);
     let function = FakeFunction::new(move |_, _| {
         let bodies = bodies.clone();
@@ -18,7 +18,7 @@ fn streaming(headers: Headers, length: Option<u64>) -> (Arc<FakeFunction>, mpsc:
     (function, taken)
 }
 
-async fn send(body: &BodySender, text: &'static str) {
+pub(super) async fn send(body: &BodySender, text: &'static str) {
     body.send(Ok(Bytes::from_static(text.as_bytes()))).await.unwrap();
     settle().await;
 }

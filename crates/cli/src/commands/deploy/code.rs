@@ -6,13 +6,15 @@ use std::{
 };
 
 use futures::{StreamExt as _, future::ready, stream};
+use onrush_js_bundle::BundleOptions;
 use onrush_project::{
     artifact::{self, LocalArtifact},
     manifest::{AssetFolder, ManifestRoute},
     package::{
         self,
-        assets::{self, LocalSite},
-        inspection, node_modules,
+        adapters::Adapter,
+        assets::LocalSite,
+        framework_site, inspection, node_modules,
         python::{self, PythonPlatform, PythonProject, VersionPin},
     },
 };
@@ -40,7 +42,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Where the code of a function is.
 pub(super) enum CodeSource<'a> {
     /// A component or a package. With the runtime `static`, there is no code.
-    Files { runtime: RuntimeName, path: PathBuf },
+    Files { runtime: RuntimeName, path: PathBuf, bundle: BundleOptions },
     /// An image. `uses_runtime_api` overrides what the image suggests.
     Image { name: &'a str, directory: &'a Path, uses_runtime_api: bool },
 }
@@ -57,6 +59,8 @@ struct SourceKey {
     path: PathBuf,
     runtime: RuntimeName,
     needs_bootstrap: bool,
+    adapter: Option<Adapter>,
+    bundle: BundleOptions,
 }
 
 fn cached<T: Clone>(
@@ -70,13 +74,19 @@ fn cached<T: Clone>(
     read().inspect(|value| cache.push((key.clone(), value.clone())))
 }
 
-/// Older nodes cannot read an archive that has its ignore rules.
+/// Older nodes cannot read an archive that has its ignore rules, or `function-gets-navigations`.
 async fn read_site(context: &CommandContext, folder: &AssetFolder, code: Option<&Path>) -> Result<LocalSite, CliError> {
-    let mut site = assets::list(folder, code, &output::print_note)?;
-    if !site.source.ignored.is_empty() {
+    let mut site = framework_site::list(folder, code, &output::print_note)?;
+    let gives_navigations = folder.options.function_gets_navigations;
+    if !site.source.ignored.is_empty() || gives_navigations {
         let level = context.connect().await?.brief_status().await?.level;
         if level < u32::from(onrush_types::Feature::SafeDefaults.since().0) {
             site.source.ignored.clear();
+            if gives_navigations {
+                let why = "assets: `function-gets-navigations`, which Wrangler's compatibility dates before 2025-04-01 \
+                           imply, needs cluster version 10; finish the upgrade of the cluster";
+                return Err(CliError::new(Code::Conflict, why));
+            }
         }
     }
     let progress = ProgressReporter::new(context.format);
@@ -143,8 +153,11 @@ impl FunctionToDeploy {
         cache: &mut SourceCache,
     ) -> Result<Self, CliError> {
         match source {
-            CodeSource::Files { runtime, path } => {
-                Self::read_files(context, name, runtime, &path, settings, cache).await
+            CodeSource::Files { runtime, path, bundle } => {
+                let needs_bootstrap = settings.command.is_none() && runtime.managed().is_none();
+                let adapter = settings.environment.get("NODE_OPTIONS").and_then(|options| Adapter::find_in(options));
+                let key = SourceKey { path, runtime, needs_bootstrap, adapter, bundle };
+                Self::read_files(context, name, key, settings, cache).await
             }
             CodeSource::Image { name: image_name, directory, uses_runtime_api } => {
                 let platform = describe_platform(context, None).await?;
@@ -165,25 +178,31 @@ impl FunctionToDeploy {
     async fn read_files(
         context: &CommandContext,
         name: FunctionName,
-        runtime: RuntimeName,
-        path: &Path,
-        settings: FunctionSettings,
+        key: SourceKey,
+        mut settings: FunctionSettings,
         cache: &mut SourceCache,
     ) -> Result<Self, CliError> {
-        let needs_bootstrap = settings.command.is_none() && runtime.managed().is_none();
-        let key = SourceKey { path: path.to_owned(), runtime, needs_bootstrap };
+        let (path, runtime) = (key.path.as_path(), key.runtime);
         let code = cached(&mut cache.code, &key, || match runtime.kind() {
             RuntimeKind::Wasm => Ok(artifact::read(path)?),
-            RuntimeKind::Js => Ok(artifact::bundle(path, &output::print_note)?),
+            RuntimeKind::Js => Ok(artifact::bundle(path, &key.bundle, &output::print_note)?),
             RuntimeKind::Static => Err(CliError::bad_request("runtime = \"static\" needs `assets`")),
             RuntimeKind::Process => {
-                let package = package::read(path, needs_bootstrap, &output::print_note)?;
+                let command = settings.command.as_deref().unwrap_or_default();
+                let package = match key.adapter {
+                    Some(adapter) => adapter.read_package(path, command, &output::print_note)?,
+                    None => package::read(path, key.needs_bootstrap, &output::print_note)?,
+                };
                 if runtime.managed().is_some_and(|managed| managed.language == Language::Node) {
                     node_modules::check(path, &output::print_note)?;
                 }
                 Ok(package)
             }
         })?;
+        if let Some(why) = &code.why_v8 {
+            output::print_note(format_args!("note: {name} runs on the engine v8, because {why}"));
+            settings.engine = Some(code.engine);
+        }
         let mut function =
             Self { name, spec: settings.into_spec(runtime, code.id), files: vec![code], image: None, site: None };
         if runtime.managed().is_none() {
@@ -268,6 +287,24 @@ impl FunctionToDeploy {
         has_files.then(|| PackageListing { function: self.name.name.to_string(), files, dependencies, assets })
     }
 
+    /// An older node would drop the engine or the pictures, and deploy the rest.
+    async fn check_cluster_version(&self, client: &ApiClient) -> Result<(), CliError> {
+        let key = match &self.spec {
+            spec if !spec.engine.is_snapshot() => "engine = \"v8\"",
+            spec if spec.pictures.is_some() => "`pictures`",
+            _ => return Ok(()),
+        };
+        let needed = onrush_types::Feature::SafeDefaults.since();
+        if client.brief_status().await?.level >= u32::from(needed.0) {
+            return Ok(());
+        }
+        let why = format!(
+            "{}: {key} needs cluster version {needed}: `onrush cluster status` shows the older nodes",
+            self.name
+        );
+        Err(CliError::new(onrush_types::Code::Conflict, why))
+    }
+
     /// Uploads what is not in `uploaded`, and adds it there.
     pub(super) async fn upload(
         &self,
@@ -275,6 +312,7 @@ impl FunctionToDeploy {
         progress: &ProgressReporter,
         uploaded: &mut Vec<ArtifactRef>,
     ) -> Result<(), CliError> {
+        self.check_cluster_version(client).await?;
         let mut artifacts: Vec<_> = self.spec.artifacts().filter(|artifact| !uploaded.contains(artifact)).collect();
         uploaded.extend(&artifacts);
         if self.spec.artifacts().count() > 1 || self.site.is_some() {

@@ -1,7 +1,7 @@
 //! What a script reads from `env` without declaring it.
 
 use onrush_project::{artifact::LocalArtifact, manifest::BINDINGS_VARIABLE};
-use onrush_types::{FunctionSpec, secret_variable};
+use onrush_types::{FunctionSpec, Pictures, secret_variable};
 use serde_json::Value;
 
 use crate::output;
@@ -37,5 +37,6 @@ pub(super) fn is_bound(spec: &FunctionSpec, named: &Value, name: &str) -> bool {
     let mut listed = lists.into_iter().flatten().map(|entry| secret_variable(entry));
     let is_listed = listed.any(|variable| variable == name || variable == name.trim_end_matches("_BUCKET"));
     let is_provided = name == "ASSETS" || name == "NODE_ENV" || name.starts_with("ONRUSH_");
-    is_listed || is_provided || named.get(name).is_some() || spec.environment.contains_key(name)
+    let is_pictures = name == Pictures::BINDING && spec.pictures.is_some();
+    is_listed || is_provided || is_pictures || named.get(name).is_some() || spec.environment.contains_key(name)
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use onrush_api::views::DatabaseView;
-use onrush_project::manifest::{BINDINGS_VARIABLE, Manifest};
+use onrush_project::manifest::{BINDINGS_VARIABLE, Manifest, take_missing_bindings};
 use onrush_proto::v1::Secret;
 use onrush_types::{Code, Label};
 use serde_json::Value;
@@ -38,10 +38,15 @@ pub(super) async fn bind_secrets(
         return Ok(());
     }
     let candidates = list_candidates(client, &manifest_namespace(context)?, manifest).await?;
-    functions.iter_mut().try_for_each(|function| bind_to_worker(function, &candidates, may_lose))
+    functions.iter_mut().try_for_each(|function| bind_to_worker(function, manifest, &candidates, may_lose))
 }
 
-fn bind_to_worker(function: &mut FunctionToDeploy, candidates: &[Candidate], may_lose: bool) -> Result<(), CliError> {
+fn bind_to_worker(
+    function: &mut FunctionToDeploy,
+    manifest: &Manifest,
+    candidates: &[Candidate],
+    may_lose: bool,
+) -> Result<(), CliError> {
     let (patterns, mut names): (Vec<_>, Vec<_>) = list_unbound(function).into_iter().partition(|it| it.ends_with('*'));
     let prefixes: Vec<_> = patterns.iter().filter_map(|it| it.strip_suffix('*')).filter(|it| !it.is_empty()).collect();
     let name = &function.name;
@@ -70,6 +75,9 @@ fn bind_to_worker(function: &mut FunctionToDeploy, candidates: &[Candidate], may
         output::print_note(format_args!("warning: {why}"));
     }
 
+    if let Some(why) = take_missing_bindings(&manifest.directory, &mut names) {
+        output::print_note(format_args!("warning: {name}: calls that use them fail, because {why}"));
+    }
     if let Some(first) = names.first() {
         output::print_note(format_args!(
             "warning: {name}: the code reads variables that are not set: {}. For a secret, run \

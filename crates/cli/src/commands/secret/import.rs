@@ -17,7 +17,7 @@ use crate::{
     args::{OutputFormat, SecretImportArgs},
     client::ApiClient,
     commands::{CommandContext, routes::manifest_namespace},
-    dotenv::{self, Assignment},
+    dotenv::{self, Assignment, Dialect},
     error::CliError,
     output,
 };
@@ -33,7 +33,8 @@ pub(super) async fn run(context: &CommandContext, args: &SecretImportArgs) -> Re
     };
     let text = read_text(&args.file).map_err(|why| refuse(vec![why]))?;
     let namespace = manifest_namespace(context)?;
-    let secrets = to_secrets(dotenv::parse(&text).map_err(refuse)?, &namespace).map_err(refuse)?;
+    let secrets =
+        to_secrets(dotenv::parse(&text, Dialect::of(&args.file)).map_err(refuse)?, &namespace).map_err(refuse)?;
 
     let client = context.connect().await?;
     let total = secrets.len() + count_others(&client, &namespace, &secrets).await;

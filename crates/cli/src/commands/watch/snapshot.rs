@@ -50,7 +50,7 @@ impl WatchScope {
                 scope.built.extend(assets);
             } else {
                 if function.runtime().kind() == RuntimeKind::Js {
-                    scope.sources.extend(self.find_imported_files(&source));
+                    scope.sources.extend(self.find_imported_files(&source, function));
                 }
                 scope.sources.push(source);
                 scope.sources.extend(assets);
@@ -62,8 +62,9 @@ impl WatchScope {
     }
 
     /// What a script imports, without packages. While it has an error, the files that were known stay watched.
-    fn find_imported_files(&self, script: &Path) -> Vec<PathBuf> {
-        let Ok(mut bundle) = onrush_js_bundle::bundle(script) else { return self.sources.clone() };
+    fn find_imported_files(&self, script: &Path, function: &ManifestFunction) -> Vec<PathBuf> {
+        let options = onrush_project::artifact::bundle_options(function.engine, &function.bundle, self.directory());
+        let Ok(mut bundle) = onrush_js_bundle::bundle(script, &options) else { return self.sources.clone() };
         bundle.files.retain(|file| !file.iter().any(|name| name == "node_modules"));
         bundle.files
     }

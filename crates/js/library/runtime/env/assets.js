@@ -1,11 +1,7 @@
 // The files of the function's version, in the shape of Workers' binding `ASSETS`.
 
-import { Body } from "../../web/fetch/body.js";
-import { decodeContent } from "../../web/fetch/content-coding.js";
-import { getHeader, setDefaultHeader } from "../../web/fetch/header-list.js";
-import { createRequestState, headerListOf, Request } from "../../web/fetch/request.js";
-import { createResponse, isNullBodyStatus } from "../../web/fetch/response.js";
-import { transmit } from "../../web/fetch/transport.js";
+import { Request } from "../../web/fetch.js";
+import { requestFile } from "../transport.js";
 import { unsupportedError } from "./input.js";
 import { platformUrl } from "./platform.js";
 import { readTarget, toAbsolute } from "./service.js";
@@ -25,22 +21,6 @@ async function fetchAsset(input, init) {
   }
   const base = input instanceof Request ? input : undefined;
   const options = { method: init?.method ?? base?.method, headers: init?.headers ?? base?.headers };
-  const state = createRequestState(base?.url ?? toAbsolute(input), { ...options, signal: init?.signal });
-  const { method, followedSignal: signal } = state;
-  const url = platformUrl(`assets${readTarget(state.url)}`);
-  const requestList = headerListOf(state);
-  setDefaultHeader(requestList, "accept-encoding", "identity");
-
-  signal?.throwIfAborted();
-  const { status, list, reader } = await transmit({ method, url, list: requestList, source: null, signal });
-  if (method === "HEAD" || isNullBodyStatus(status)) {
-    reader.cancel();
-    return createResponse({ status, list, body: null });
-  }
-
-  // The program reads the content decoded. If it only passes the body on, its client gets the compressed file.
-  const coding = getHeader(list, "content-encoding");
-  const decoded = decodeContent(reader, list);
-  if (coding !== null && decoded !== reader) decoded.encoded = { coding, reader };
-  return createResponse({ status, list, body: new Body(decoded) });
+  const request = new Request(base?.url ?? toAbsolute(input), { ...options, signal: init?.signal });
+  return await requestFile(platformUrl(`assets${readTarget(request.url)}`), request);
 }

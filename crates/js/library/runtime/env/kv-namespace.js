@@ -2,9 +2,9 @@
 
 import { host } from "../../host.js";
 import { asBytes, toText } from "../../web/blob/bytes.js";
-import { Body } from "../../web/fetch/body.js";
 import { getHeader } from "../../web/fetch/header-list.js";
 import { toBytes } from "../../web/idl.js";
+import { toStream } from "../transport.js";
 import { decodeCursor, encodeCursor } from "./cursor.js";
 import { checkContent, checkPageSize, encodeSegment, formatSeconds, isBytes, readOptions } from "./input.js";
 import { mapConcurrently, send, withQuery } from "./platform.js";
@@ -25,7 +25,7 @@ const READERS = {
   text: (content) => (typeof content === "string" ? content : host.decodeText(content)),
   json: (content) => JSON.parse(toText(content)),
   arrayBuffer: (content) => (content.length > 0 ? asBytes(content).buffer : new ArrayBuffer(0)),
-  stream: (content) => new Body(content).stream,
+  stream: toStream,
 };
 
 const UNSUPPORTED = { metadata: "a key has only its value, so store the metadata in the value" };

@@ -1,6 +1,7 @@
 // The bindings of `WORKER_BINDINGS`, which have the names of a project's Wrangler file instead of derived ones.
 
 import { settings } from "../settings.js";
+import { withCallers } from "../stack-trace.js";
 import { createAssets } from "./assets.js";
 import { createKvNamespace } from "./kv-namespace.js";
 import { createQueue } from "./queue.js";
@@ -18,12 +19,19 @@ export function createNamedBindings() {
  * @param {import("../settings.js").NamedBinding} binding
  */
 function create(name, binding) {
+  return "json" in binding ? binding.json : withCallers(createMethods(name, binding));
+}
+
+/**
+ * @param {string} name
+ * @param {import("../settings.js").NamedBinding} binding
+ */
+function createMethods(name, binding) {
   if (binding.keys) return createKvNamespace(binding.keys);
   if (binding.objects) return createR2Bucket(binding.objects);
   if (binding.service) return createService(binding.service);
   if (binding.function) return createQueue(binding.function, binding.queue);
   if (binding.assets) return createAssets();
-  if ("json" in binding) return binding.json;
   throw new Error(`WORKER_BINDINGS: ${name} has none of keys, objects, service, function, assets and json`);
 }
 

@@ -1,20 +1,11 @@
 // Requests to the HTTP interface below `$ONRUSH_STATE_URL`, and their errors.
 
-import { host } from "../../host.js";
-import { Body } from "../../web/fetch/body.js";
-import { getHeader } from "../../web/fetch/header-list.js";
-import { bodyOf } from "../../web/fetch/message.js";
-import { createRequestState, headerListOf } from "../../web/fetch/request.js";
-import { createResponse, isNullBodyStatus } from "../../web/fetch/response.js";
-import { transmit } from "../../web/fetch/transport.js";
-import { STATE_URL_VARIABLE, settings } from "../settings.js";
+import { STATE_URL, STATE_URL_VARIABLE, settings } from "../settings.js";
+import { sendRequest } from "../transport.js";
 
 /** @typedef {Record<string, string | number | null | undefined>} Fields Those without a value are left out. */
 /** @typedef {{ query?: Fields, headers?: Fields, body?: BodyInit | null }} RequestParts */
 /** @typedef {{ code: string, message: string, outcome?: string, invocation?: string }} ErrorDocument */
-
-/** As in `onrush-wasm`. Reading the variable would copy the whole environment from the host for each request. */
-const STATE_URL = "http://state.onrush.internal/v1";
 
 /** Keeps one large operation from filling the node's queues. */
 const MAX_CONCURRENT_REQUESTS = 8;
@@ -42,11 +33,6 @@ export function platformUrl(path) {
   return `${settings.variables[STATE_URL_VARIABLE] ?? STATE_URL}/${path}`;
 }
 
-/** Asks the node not to end the call when its client goes away. The node acts on this request as it is started. */
-export function outliveClient() {
-  for (const handle of host.startRequest("POST", `${STATE_URL}/wait-until`, [])) host.close(handle);
-}
-
 /**
  * @param {string} path
  * @param {Fields} query
@@ -64,17 +50,7 @@ export function withQuery(path, query) {
  * @returns {Promise<Response>}
  */
 export async function send(method, path, { query = {}, headers = {}, body } = {}) {
-  const url = platformUrl(withQuery(path, query));
-  const state = createRequestState(url, { method, headers: listFields(headers), body });
-  const outgoing = { method, url, list: headerListOf(state), source: bodyOf(state)?.take() ?? null, signal: undefined };
-  const { status, list, reader } = await transmit(outgoing);
-
-  const hasBody = method !== "HEAD" && !isNullBodyStatus(status);
-  if (!hasBody) reader.cancel();
-  // Responses inside a node have no `content-length`, but objects are read as a range.
-  const [first, last] = getHeader(list, "content-range")?.match(/\d+/g) ?? [];
-  if (status === 206) reader.contentLength = String(Number(last) + 1 - Number(first));
-  return /** @type {never} */ (createResponse({ status, list, body: hasBody ? new Body(reader) : null }));
+  return await sendRequest(method, platformUrl(withQuery(path, query)), listFields(headers), body);
 }
 
 /**

@@ -15,7 +15,11 @@ import { deleteObjects, putObject } from "./r2-upload.js";
  * @property {number | string} [maxSize] The largest upload: bytes, or text such as `20MB`.
  * @property {string} [contentType] The type of an upload, such as `image/*`.
  * @property {number} [expirationTtl] Seconds after which an upload is deleted.
+ * @property {boolean} [once] Whether the URL permits only one upload.
  */
+
+/** @type {(keyof SignOptions)[]} */
+const SIGN_OPTIONS = ["method", "expiresIn", "filename", "maxSize", "contentType", "expirationTtl", "once"];
 
 /** @param {string} store */
 export function createR2Bucket(store) {
@@ -39,7 +43,7 @@ export function createR2Bucket(store) {
  * @param {SignOptions} [options]
  */
 async function createSignedUrl(store, key, options) {
-  const given = readOptions(options, ["method", "expiresIn", "filename", "maxSize", "contentType", "expirationTtl"]);
+  const given = readOptions(options, SIGN_OPTIONS);
   const query = {
     sign: given.method ?? "GET",
     for: formatSeconds("expiresIn", given.expiresIn),
@@ -47,6 +51,7 @@ async function createSignedUrl(store, key, options) {
     max: given.maxSize,
     type: given.contentType,
     ttl: formatSeconds("expirationTtl", given.expirationTtl),
+    once: given.once ? "true" : undefined,
   };
   const { url, expires } = await (await request("POST", objectPath(store, key), { query })).json();
   return { url, expires: new Date(expires) };

@@ -2,6 +2,7 @@
 
 import { host } from "../../host.js";
 import { ReadableStream } from "../../web/streams.js";
+import { withCaller } from "../stack-trace.js";
 import { readOptions } from "./input.js";
 import { OnrushError } from "./platform.js";
 import { getObject, objectPath } from "./r2-download.js";
@@ -119,6 +120,10 @@ export class R2MultipartUpload {
     } while (cursor);
     return etags;
   }
+}
+
+for (const name of /** @type {const} */ (["uploadPart", "complete", "abort"])) {
+  Reflect.set(R2MultipartUpload.prototype, name, withCaller(R2MultipartUpload.prototype[name]));
 }
 
 /**

@@ -81,8 +81,7 @@ export function readHttpMetadata(metadata) {
     const unsupported = { contentLanguage: NOT_STORED, cacheExpiry: NOT_STORED };
     return readOptions(metadata, ["contentType", "contentDisposition", "contentEncoding", "cacheControl"], unsupported);
   }
-  const lost = ["content-language", "expires"].find((name) => metadata.has(name));
-  if (lost) throw unsupportedError(`the header ${lost} in httpMetadata`, NOT_STORED);
+  // Other headers are ignored: they are usually a request's, and a client must not make the upload fail.
   return fromHeaders(metadata);
 }
 

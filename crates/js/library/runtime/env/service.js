@@ -1,14 +1,14 @@
 // A function of `calls`, in the shape of a service binding.
 
-import { fetch } from "../../web/fetch.js";
-import { createRequestState, FROM_STATE, findState, optionsOf, Request } from "../../web/fetch/request.js";
+import { fetch, Request } from "../../web/fetch.js";
 import { URL } from "../../web/url.js";
 import { settings } from "../settings.js";
+import { retarget } from "../transport.js";
 import { unsupportedError } from "./input.js";
 import { platformUrl, readError } from "./platform.js";
 
 /** Has the scheme and host of the URL that a Worker has passed to a service binding. */
-const ORIGIN_HEADER = "x-service-origin";
+export const ORIGIN_HEADER = "x-service-origin";
 
 const ORIGIN = /^https?:\/\/[^/?#]+/;
 
@@ -29,31 +29,25 @@ async function callFunction(name, input, init) {
   if (init?.redirect === "follow" && !(init instanceof Request)) {
     throw unsupportedError('redirect: "follow" between functions', "read the response's location");
   }
-  // Not `new Request(url, request)`, which would turn each body into a stream without a length.
-  const state = createRequestState(toAbsolute(input), init);
-  const request = new Request(FROM_STATE, { ...state, url: platformUrl(`functions/${name}${readTarget(state.url)}`) });
+  const toTarget = (/** @type {string} */ url) => platformUrl(`functions/${name}${readTarget(url)}`);
+  const { request, url, redirect } = retarget(toAbsolute(input), init, toTarget);
   request.headers.delete(ORIGIN_HEADER);
-  if (settings.isWorker) request.headers.set(ORIGIN_HEADER, new URL(state.url).origin);
+  if (settings.isWorker) request.headers.set(ORIGIN_HEADER, new URL(url).origin);
 
-  const response = await fetch(request, { redirect: optionsOf(state).redirect === "error" ? "error" : "manual" });
+  const response = await fetch(request, { redirect: redirect === "error" ? "error" : "manual" });
   // Only responses of functions name the node that ran them, so a function's own 404 is not taken for an error.
   if (!response.headers.has("x-onrush-node")) throw await readError(response);
   return response;
 }
 
 /**
- * Gives a Worker's request the URL that its caller has asked for. Only Onrush can set `x-onrush-caller`, so
- * the header has no effect if a client sends it.
+ * The URL that the caller of a Worker has asked for, if another Worker is its caller. Only Onrush can set
+ * `x-onrush-caller`, so the header has no effect if a client sends it.
  * @param {globalThis.Request} request
  */
-export function restoreServiceUrl(request) {
-  const { headers } = request;
+export function findServiceUrl({ headers, url }) {
   const origin = headers.has("x-onrush-caller") ? headers.get(ORIGIN_HEADER)?.match(ORIGIN)?.[0] : undefined;
-  const state = findState(request);
-  if (origin && state) {
-    headers.delete(ORIGIN_HEADER);
-    state.url = state.url.replace(ORIGIN, () => origin);
-  }
+  return origin && url.replace(ORIGIN, () => origin);
 }
 
 /** @param {RequestInfo | globalThis.URL} input */

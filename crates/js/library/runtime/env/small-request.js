@@ -2,10 +2,8 @@
 // `Response`, streams and their promises would cost twice as much as a whole call that does nothing.
 
 import { host } from "../../host.js";
-import { concatenate } from "../../web/blob/bytes.js";
-import { REQUEST_HANDLES, requestLimit, UPLOAD_HANDLES } from "../../web/fetch/request-limit.js";
-import { networkError } from "../../web/fetch/transport.js";
 import { STATE_URL_VARIABLE, settings } from "../settings.js";
+import { sendRequest } from "../transport.js";
 import { parseError, platformUrl } from "./platform.js";
 
 /** @typedef {import("../../host-api").Bytes} Bytes */
@@ -32,7 +30,7 @@ const MAX_WHOLE_BYTES = 64 << 10;
  */
 export function sendSmall(method, path, list, content, convert) {
   if (isDirect(content)) return host.requestState(method, path, list, content, convert, false);
-  return sendInTurn(method, path, list, content).then((response) => convert(...response));
+  return sendAsStream(method, path, list, content).then((response) => convert(...response));
 }
 
 /**
@@ -47,7 +45,7 @@ export function sendSmall(method, path, list, content, convert) {
  */
 export function sendForText(method, path, list, content, convert) {
   if (isDirect(content)) return host.requestState(method, path, list, content, convert, true);
-  return sendInTurn(method, path, list, content).then(([status, bytes]) => convert(status, host.decodeText(bytes)));
+  return sendAsStream(method, path, list, content).then(([status, bytes]) => convert(status, host.decodeText(bytes)));
 }
 
 /** @param {Uint8Array | null} content */
@@ -56,62 +54,23 @@ function isDirect(content) {
 }
 
 /**
- * Called by the engine for a request that has no response.
- * @param {string} reason
- * @returns {never}
- */
-export function throwStateFailure(reason) {
-  throw networkError(platformUrl(""), reason);
-}
-
-/**
  * @param {string} method
  * @param {string} path
  * @param {HeaderList} list
  * @param {Uint8Array | null} content
  * @returns {Promise<WholeResponse>}
  */
-async function sendInTurn(method, path, list, content) {
-  const limit = requestLimit();
-  const handles = content ? UPLOAD_HANDLES : REQUEST_HANDLES;
-  const turn = limit.acquire(handles);
-  if (turn) await turn;
-  try {
-    return await sendAsStream(method, path, list, content);
-  } catch (error) {
-    return throwStateFailure(/** @type {Error} */ (error).message);
-  } finally {
-    limit.release(handles);
-  }
+async function sendAsStream(method, path, list, content) {
+  const response = await sendRequest(method, platformUrl(path), toPairs(list), /** @type {Bytes | null} */ (content));
+  return [response.status, await response.bytes(), [...response.headers].flat()];
 }
 
 /**
- * @param {string} method
- * @param {string} path
  * @param {HeaderList} list
- * @param {Uint8Array | null} content
- * @returns {Promise<WholeResponse>}
+ * @returns {[string, string][]}
  */
-function sendAsStream(method, path, list, content) {
-  const [exchange, sink] = host.startRequest(method, platformUrl(path), list);
-  if (content) host.write(sink, content, (error) => (error ? host.close : host.finishBody)(sink));
-  else host.finishBody(sink);
-
-  return new Promise((resolve, reject) => {
-    host.awaitResponse(exchange, (error, head) => {
-      if (error !== undefined) return reject(new Error(error));
-      /** @type {Bytes[]} */
-      const chunks = [];
-      /** @type {import("../../host-api").Completion<Bytes | null>} */
-      const receive = (failure, chunk) => {
-        if (failure !== undefined) return reject(new Error(failure));
-        if (!chunk) return resolve([head[0], concatenate(chunks), head[1]]);
-        chunks.push(chunk);
-        host.read(head[2], receive);
-      };
-      host.read(head[2], receive);
-    });
-  });
+export function toPairs(list) {
+  return list.flatMap((name, index) => (index % 2 === 0 ? [[name, list[index + 1]]] : []));
 }
 
 /**

@@ -1,5 +1,6 @@
 // A workflow of `workflows`, in the shape of Workers' binding. An instance is a run, and an event is a signal.
 
+import { withCallers } from "../stack-trace.js";
 import { encodeJson, encodeSegment, readOptions, unsupportedMethod } from "./input.js";
 import { mapConcurrently, OnrushError, request } from "./platform.js";
 
@@ -58,7 +59,7 @@ function prepareRun(options) {
 
 /** @param {string} id */
 function createInstance(id) {
-  return {
+  return withCallers({
     id,
     status: async () => convertStatus(await describeRun(id)),
 
@@ -73,7 +74,7 @@ function createInstance(id) {
     resume: unsupportedMethod("resume", "run `onrush workflow resume ID` to retry a failed step"),
     restart: unsupportedMethod("restart", "create another run"),
     terminate: unsupportedMethod("terminate", "run `onrush workflow cancel ID`"),
-  };
+  });
 }
 
 /**

@@ -61,6 +61,15 @@ export class ReadableStreamBYOBReader {
     });
   }
 
+  /**
+   * An extension of Workers, which OpenNext uses to recognise pictures.
+   * @param {unknown} min
+   * @param {unknown} view
+   */
+  readAtLeast(min, view) {
+    return this.read(view, { min });
+  }
+
   releaseLock() {
     byobReaders.get(this).release();
   }

@@ -112,6 +112,10 @@ fn files_of_keys_and_tokens_are_read_before_the_start() {
     };
     let missing = RawSettings { aws_keys: Some(path.clone()), ..raw.clone() };
     assert_eq!(invalid_settings(missing), ["--aws-keys", "--join-token"]);
+    for deno in [path.clone(), dir.path().to_owned()] {
+        let invalid = invalid_settings(RawSettings { deno: Some(deno), join_token: None, ..raw.clone() });
+        assert!(invalid.len() == 1 && invalid[0].contains("deno"), "{invalid:?}");
+    }
 
     let secret = Secret::random().unwrap();
     let token = Token { kind: TokenKind::Join, name: "a".parse().unwrap(), secret, authority: Fingerprint::of(b"a") };

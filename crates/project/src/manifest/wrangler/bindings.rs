@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use onrush_types::{Label, SecretName};
+use onrush_types::{Label, Pictures, SecretName};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -26,6 +26,8 @@ pub(super) struct WorkerBindings {
     calls: BTreeSet<Label>,
     secrets: Vec<String>,
     retries: Option<u32>,
+    /// False only to hide the top level's.
+    pictures: Option<bool>,
     pub(super) notes: Vec<String>,
     pub(super) missing: Vec<MissingBinding>,
 }
@@ -53,6 +55,11 @@ impl WorkerBindings {
         }
         for R2Bucket { binding, bucket_name } in &config.r2_buckets {
             bindings.add_store(function, binding, "objects", bucket_name.as_deref())?;
+        }
+        match &config.images {
+            Some(images) if images.binding == Pictures::BINDING => bindings.pictures = Some(true),
+            Some(images) => bindings.add_missing(&images.binding, MissingKind::RenamedImages),
+            None => {}
         }
         bindings.add_services(&config.services, environment)?;
         bindings.add_queues(function, &config.queues)?;
@@ -129,6 +136,7 @@ impl WorkerBindings {
 
     /// An environment of a manifest inherits variables, while one of Wrangler does not.
     pub(super) fn hide_inherited(&mut self, top_level: &Self) {
+        self.pictures = self.pictures.or(top_level.pictures.and(Some(false)));
         for name in top_level.variables.keys().filter(|name| !self.variables.contains_key(*name)) {
             self.named.entry(name.clone()).or_insert(Value::Null);
         }
@@ -144,6 +152,7 @@ impl WorkerBindings {
             ("calls", json!(self.calls)),
         ];
         let retries = self.retries.map(|retries| ("retries", retries.into()));
-        settings.into_iter().chain(retries).map(|(key, value)| (key.to_owned(), value)).collect()
+        let pictures = self.pictures.map(|is_set| ("pictures", is_set.into()));
+        settings.into_iter().chain(retries).chain(pictures).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 }

@@ -7,11 +7,9 @@ use serde_json::Value;
 /// The keys of bindings for SQL.
 const SQL_KEYS: [&str; 2] = ["d1_databases", "hyperdrive"];
 
-/// The keys of other bindings that Onrush does not have, or not in Cloudflare's form.
-const FOREIGN_KEYS: &str = "ai analytics_engine_datasets browser containers data_blobs dispatch_namespaces \
-                            durable_objects images mtls_certificates pipelines ratelimits secrets_store_secrets \
-                            send_email text_blobs unsafe vectorize version_metadata vpc_services wasm_modules \
-                            worker_loaders workflows";
+/// The keys of bindings that have their name elsewhere than in `binding`.
+const FOREIGN_KEYS: &str = "containers data_blobs durable_objects logfwdr ratelimits send_email text_blobs unsafe \
+                            wasm_modules";
 
 const SQL_ADVICE: &str = " (for SQL, declare a PostgreSQL database as [database.NAME] in onrush.toml, and use \
                           env.NAME.query(): docs/guides/databases.md)";
@@ -22,31 +20,35 @@ pub(super) struct MissingBinding {
     pub(super) kind: MissingKind,
 }
 
-#[derive(Clone, Copy)]
 pub(super) enum MissingKind {
     /// D1 or Hyperdrive, with its key.
-    Sql(&'static str),
+    Sql(String),
     /// Another of Cloudflare's products, with its key.
-    Foreign(&'static str),
+    Foreign(String),
     LowerCaseSecret,
     NamedEntryPoint,
+    RenamedImages,
 }
 
 impl MissingBinding {
-    /// The bindings below a key of the file. `None` if the key is not known to have bindings.
-    pub(super) fn list(key: &str, value: &Value) -> Option<Vec<Self>> {
-        let sql = SQL_KEYS.into_iter().find(|known| *known == key).map(MissingKind::Sql);
-        let kind = sql.or(FOREIGN_KEYS.split_whitespace().find(|known| *known == key).map(MissingKind::Foreign))?;
-        Some(list_names(value).into_iter().map(|name| Self { name, kind }).collect())
+    /// The bindings below a key that is not translated. Cloudflare keeps adding such keys, so their form decides.
+    pub(super) fn list(key: &str, value: &Value) -> Vec<Self> {
+        let first = value.get(0).unwrap_or(value);
+        if !first["binding"].is_string() && FOREIGN_KEYS.split_whitespace().all(|known| known != key) {
+            return Vec::new();
+        }
+        let kind = if SQL_KEYS.contains(&key) { MissingKind::Sql } else { MissingKind::Foreign };
+        list_names(value).into_iter().map(|name| Self { name, kind: kind(key.to_owned()) }).collect()
     }
 }
 
 impl fmt::Display for MissingBinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let reason = match self.kind {
-            MissingKind::Sql(key) | MissingKind::Foreign(key) => key,
+        let reason = match &self.kind {
+            MissingKind::Sql(key) | MissingKind::Foreign(key) => key.as_str(),
             MissingKind::LowerCaseSecret => "a secret's name must be in upper case",
             MissingKind::NamedEntryPoint => "a service's named entry point",
+            MissingKind::RenamedImages => "the binding of images must have the name IMAGES",
         };
         write!(f, "{} ({reason})", self.name)
     }

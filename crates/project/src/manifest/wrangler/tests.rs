@@ -148,3 +148,126 @@ fn an_environment_may_name_its_namespace() {
     let manifest = read("wrangler.toml", text, Some("live")).unwrap();
     assert_eq!((manifest.namespace.unwrap().as_str(), manifest.notes.len()), ("shop-live", 0));
 }
+
+fn only_function(manifest: &Manifest) -> &crate::manifest::ManifestFunction {
+    manifest.functions.values().next().unwrap()
+}
+
+/// A project of Cloudflare's plugin for Vite after its build, whose file also has these keys.
+fn built_project(keys: &Value) -> tempfile::TempDir {
+    let mut generated = json!({
+        "configPath": "/shop/wrangler.jsonc", "topLevelName": "shop", "definedEnvironments": ["lab"], "name": "shop",
+        "main": "index.js", "assets": { "directory": "../client" }, "no_bundle": true,
+        "jsx_factory": "React.createElement",
+        "rules": [{ "type": "ESModule", "globs": ["**/*.js"] }], "triggers": {}, "define": { "A": "1" },
+        "durable_objects": { "bindings": [] }, "d1_databases": [], "cloudchamber": {}, "dev": { "ip": "localhost" },
+    });
+    generated.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
+    let directory = tempfile::tempdir().unwrap();
+    let lab = json!({ "engine": "v8", "namespace": "l" });
+    let own = json!({ "name": "shop", "main": "app.ts", "assets": {}, "env": { "lab": lab } });
+    let pointer = json!({ "configPath": r"..\..\dist\shop\wrangler.json" });
+    for (name, content) in
+        [("wrangler.json", own), (generated::POINTER, pointer), ("dist/shop/wrangler.json", generated)]
+    {
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, content.to_string()).unwrap();
+    }
+    directory
+}
+
+#[test]
+fn the_file_of_a_build_is_used_unless_another_is_named() {
+    let project = built_project(&json!({}));
+    let read = |name: &str| Manifest::read(&project.path().join(name), None).map_err(|error| error.to_string());
+    let manifest = read("onrush.toml").unwrap();
+    let function = only_function(&manifest);
+    assert_eq!(
+        (manifest.directory.as_path(), function.source.as_path()),
+        (project.path(), Path::new("dist/shop/index.js"))
+    );
+    assert_eq!(function.assets.as_ref().unwrap().directory, Path::new("dist/client"));
+    assert_eq!((&function.bundle, manifest.notes.len()), (&BundleRules::default(), 1), "{:?}", manifest.notes);
+
+    assert!(read("wrangler.json").unwrap_err().contains("build the project first"));
+    std::fs::remove_dir_all(project.path().join("dist")).unwrap();
+    assert!(read("onrush.toml").unwrap_err().contains("it names dist/shop/wrangler.json: "));
+}
+
+#[test]
+fn a_build_goes_only_to_the_environment_that_it_was_made_for() {
+    let read = |keys: &Value, environment| {
+        Manifest::read(&built_project(keys).path().join("onrush.toml"), environment).map_err(|error| error.to_string())
+    };
+    let lab = json!({ "name": "shop-lab", "targetEnvironment": "lab", "vars": { "A": "1" } });
+    let manifest = read(&lab, Some("lab")).unwrap();
+    let (name, function) = manifest.functions.iter().next().unwrap();
+    assert_eq!((name.as_str(), manifest.namespace.as_ref().unwrap().as_str()), ("shop", "l"));
+    assert_eq!((function.engine, function.environment["A"].as_str()), (Some(onrush_types::ScriptEngine::V8), "1"));
+
+    assert!(read(&lab, None).unwrap_err().contains("onrush up --env lab"));
+    assert!(read(&lab, Some("live")).unwrap_err().contains("CLOUDFLARE_ENV=live"));
+    assert!(read(&json!({}), Some("lab")).unwrap_err().contains("CLOUDFLARE_ENV=lab"));
+}
+
+#[test]
+fn the_date_and_the_flags_decide_who_gets_a_navigation() {
+    let read = |lines: &str| {
+        let assets = "assets = { directory = 'a', not_found_handling = 'single-page-application' }";
+        let manifest =
+            read("wrangler.toml", &format!("name = 'a'\nmain = 'a.js'\n{assets}\n{lines}\n[env.b]"), Some("b"))?;
+        Ok::<_, String>(only_function(&manifest).assets.as_ref().unwrap().options.function_gets_navigations)
+    };
+    for (lines, is_called) in [
+        ("compatibility_date = '2025-03-31'", true),
+        ("compatibility_date = 2025-04-01", false),
+        ("compatibility_date = '2026-01-01'\ncompatibility_flags = ['assets_navigation_has_no_effect']", true),
+        ("compatibility_date = '2024-01-01'\ncompatibility_flags = ['assets_navigation_prefers_asset_serving']", false),
+    ] {
+        assert_eq!(read(lines), Ok(is_called), "{lines}");
+    }
+    assert!(read("compatibility_date = '2025-4-1'").unwrap_err().contains("compatibility_date: expected"));
+}
+
+#[test]
+fn an_environment_replaces_assets_and_define_and_inherits_rules() {
+    let text = "name = 'a'\nmain = 'a.js'\ndefine.DEBUG = 'true'\nalias.fs = './fs.js'\n\
+                rules = [{ type = 'Data', globs = ['**/*.svg'], fallthrough = true }]\n\
+                assets = { directory = 'a', run_worker_first = true, html_handling = 'none' }\n\
+                [env.live]\nassets.directory = 'b'";
+    let [top, live] = [None, Some("live")].map(|environment| read("wrangler.toml", text, environment).unwrap());
+    let shared = json!({ "alias": { "fs": "./fs.js" }, "data": ["**/*.svg"] });
+    assert_eq!((json!(only_function(&live).bundle), only_function(&top).bundle.define.len()), (shared, 1));
+    assert_eq!(only_function(&live).assets.as_ref().unwrap().options, onrush_assets::SiteOptions::default());
+
+    let live =
+        read("wrangler.toml", "name = 'a'\nmain = 'a.js'\ndefine.DEBUG = 'true'\n[env.live]", Some("live")).unwrap();
+    assert_eq!(only_function(&live).bundle, BundleRules::default());
+}
+
+#[test]
+fn a_binding_is_recognised_by_its_form_also_after_init() {
+    let text = "name = 'a'\nmain = 'a.js'\nmedia.binding = 'MEDIA'\nai_search = [{ binding = 'FIND' }]\n\
+                d1_databases = [{ binding = 'DB' }]\ntail_consumers = [{ service = 'b' }]";
+    let why = read("wrangler.toml", text, None).unwrap_err();
+    assert!(why.contains(": FIND (ai_search), DB (d1_databases), MEDIA (media) (for SQL"), "{why}");
+
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("wrangler.toml"), text).unwrap();
+    let mut names = vec!["API_KEY".to_owned(), "DB".to_owned()];
+    let sentence = take_missing_bindings(directory.path(), &mut names).unwrap();
+    assert!(sentence.contains("in Onrush: DB (d1_databases) (for SQL") && names == ["API_KEY"], "{sentence}");
+}
+
+#[test]
+fn images_are_pictures_under_their_usual_name() {
+    let text =
+        "name = 'a'\nmain = 'a.js'\nimages.binding = 'IMAGES'\n[env.plain]\n[env.other]\nimages.binding = 'PICS'";
+    let has_pictures =
+        |environment| read("wrangler.toml", text, environment).map(|it| only_function(&it).pictures.is_some());
+    assert_eq!([has_pictures(None), has_pictures(Some("plain"))], [Ok(true), Ok(false)]);
+    assert!(
+        has_pictures(Some("other")).unwrap_err().contains("PICS (the binding of images must have the name IMAGES)")
+    );
+}

@@ -4,25 +4,52 @@
 use std::{
     collections::HashSet,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use ignore::{DirEntry, WalkBuilder};
-use onrush_assets::IgnoreFile;
+use onrush_assets::{IgnoreFile, IgnoreList, is_code};
 
 use super::{IGNORE_FILE, MANIFESTS, is_published, read_rule_file};
+
+/// Hidden folders that no page loads from.
+const TOOL_FOLDERS: [&str; 3] = [".git", ".vite", ".wrangler"];
 
 /// The walk of one folder.
 pub(super) struct SiteWalk {
     /// Without links.
     root: PathBuf,
     is_project: bool,
+    /// Those of the root's own ignore file, which can name hidden files.
+    rules: Arc<IgnoreList>,
 }
 
 impl SiteWalk {
-    pub(super) fn new(root: &Path, project: &Path) -> Self {
+    pub(super) fn new(root: &Path, project: &Path) -> Result<Self, String> {
         let has_project = project.canonicalize().is_ok_and(|project| project.starts_with(root));
         let has_marker = MANIFESTS.iter().chain(&[".git"]).any(|name| has_entry(root, name));
-        Self { root: root.to_owned(), is_project: has_project || has_marker }
+        let rules = read_rule_file(root, IGNORE_FILE)?.lines().map(str::to_owned).collect();
+        let rules = Arc::new(IgnoreList::new(&[IgnoreFile { folder: "/".to_owned(), rules }])?);
+        Ok(Self { root: root.to_owned(), is_project: has_project || has_marker, rules })
+    }
+
+    /// The path is relative to the root.
+    pub(super) fn is_published(&self, path: &Path) -> bool {
+        is_published(path, &self.rules)
+    }
+
+    /// The hidden folders, scripts, styles and fonts that are left out of a build's output, sorted.
+    pub(super) fn list_hidden(&self, visited: &HashSet<PathBuf>) -> Vec<String> {
+        let folders = visited.iter().filter(|_| !self.is_project).filter_map(|path| path.read_dir().ok());
+        let hidden = folders.flatten().flatten().filter_map(|entry| {
+            let (path, name) = (entry.path(), entry.file_name().into_string().ok()?);
+            let may_be_loaded = || is_code(&name) || (path.is_dir() && !TOOL_FOLDERS.contains(&name.as_str()));
+            let is_left_out = name.starts_with('.') && !visited.contains(&path) && may_be_loaded();
+            is_left_out.then(|| path.strip_prefix(&self.root).unwrap_or(&path).display().to_string())
+        });
+        let mut hidden: Vec<_> = hidden.collect();
+        hidden.sort();
+        hidden
     }
 
     /// The files and folders that no rule leaves out, sorted by name.
@@ -37,11 +64,11 @@ impl SiteWalk {
     }
 
     fn builder(&self, is_wanted: impl Fn(&Path) -> bool + Send + Sync + 'static) -> WalkBuilder {
-        let root = self.root.clone();
+        let (root, rules) = (self.root.clone(), Arc::clone(&self.rules));
         let mut walk = WalkBuilder::new(&root);
         walk.standard_filters(false).add_custom_ignore_filename(IGNORE_FILE).follow_links(true);
         walk.sort_by_file_name(Ord::cmp).filter_entry(move |entry| {
-            entry.path().strip_prefix(&root).is_ok_and(is_published) && is_wanted(entry.path())
+            entry.path().strip_prefix(&root).is_ok_and(|path| is_published(path, &rules)) && is_wanted(entry.path())
         });
         walk
     }

@@ -6,7 +6,7 @@ use scuffle_h265::SpsNALUnit;
 use super::{Tile, cicp};
 use crate::{
     error::{Error, Result},
-    picture::decode::check_size,
+    picture::check_size,
 };
 
 /// `cicp` is the colour space that the container names.

@@ -90,5 +90,5 @@ fn a_large_picture_is_refused_even_if_its_container_claims_a_small_one() {
 fn sequences_and_videos_are_refused() {
     let with_brands = |brands: &[u8]| picture::decode([b"\0\0\0\x14ftyp", brands].concat(), MAX_PIXELS).err();
     assert!(matches!(with_brands(b"avis\0\0\0\0avif"), Some(Error::Animation)));
-    assert!(matches!(with_brands(b"isom\0\0\0\0mp42"), Some(Error::NotAPicture)));
+    assert!(matches!(with_brands(b"isom\0\0\0\0mp42"), Some(Error::Unsupported(name)) if name.contains("video")));
 }

@@ -1,0 +1,144 @@
+// The state of one call. Calls of a process run concurrently, so it follows them as an `AsyncLocalStorage` does.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { cacheControl } from "../runtime/cache-purge.js";
+
+/** @typedef {{ waitUntil(promise: unknown): void }} Context */
+
+/** Precedes and follows the id of the call in a line of the log (`script/tagged_log.rs` in `onrush-process`). */
+const LOG_SEPARATOR = "\x1e";
+
+/** How long an unread body stays open if it is not known whether the call's response is still being sent. */
+const UNWATCHED_BODY_MS = 30_000;
+
+const calls = new AsyncLocalStorage();
+
+/**
+ * The work of `waitUntil` that is not done, of all calls.
+ * @type {Set<Promise<unknown>>}
+ */
+const pendingWork = new Set();
+
+/** The third argument of the handler `fetch`. */
+class ExecutionContext {
+  /** No caller can set any. */
+  props = {};
+
+  get cache() {
+    return cacheControl;
+  }
+
+  /** @param {unknown} promise */
+  waitUntil(promise) {
+    const work = trackWork(promise);
+    currentCall()?.extend(work);
+  }
+
+  /** There is no origin server to pass a request to. */
+  passThroughOnException() {}
+}
+
+export class Call {
+  /** @type {Context} */
+  context = new ExecutionContext();
+  /**
+   * Of the handlers `scheduled` and `queue`.
+   * @type {Response | undefined}
+   */
+  response;
+  /** Whether the response may have a stream that needs other headers. Reading `body` would slow any other. */
+  hasOwnStream = false;
+  hasReturned = false;
+  /**
+   * The responses that it has received. Their bodies hold connections until they are read.
+   * @type {Response[] | undefined}
+   */
+  #received;
+  #pendingTasks = 0;
+  #isWatched = false;
+  #exchange;
+
+  /**
+   * @param {string} token From the node. It starts with the call's id.
+   * @param {string} url
+   * @param {{ completed: Promise<void> }} exchange
+   */
+  constructor(token, url, exchange) {
+    this.token = token;
+    this.url = url;
+    this.#exchange = exchange;
+  }
+
+  /**
+   * @template Result
+   * @param {(call: Call, request: Request) => Result} work
+   * @param {Request} request
+   * @returns {Result}
+   */
+  run(work, request) {
+    return calls.run(this, work, this, request);
+  }
+
+  /** @param {Promise<unknown>} work Delays the end of the call. */
+  extend(work) {
+    // Deno tells when the response is sent only if it is asked before it has the response. That slows the call.
+    if (!this.#isWatched && !this.hasReturned) {
+      this.#isWatched = true;
+      this.extend(this.#exchange.completed);
+    }
+    this.#pendingTasks += 1;
+    const finish = () => {
+      this.#pendingTasks -= 1;
+      if (this.#pendingTasks > 0 || !this.#received?.length) return;
+      setTimeout(() => this.#closeUnread(), this.#isWatched ? 0 : UNWATCHED_BODY_MS);
+    };
+    work.then(finish, finish);
+  }
+
+  /** @param {Promise<Response>} pending Its body is closed if the call ends without having started to read it. */
+  own(pending) {
+    const keep = (/** @type {Response} */ response) => {
+      this.#received ??= [];
+      // A stream may last for hours.
+      if (this.#received.length % 64 === 63) this.#received = this.#received.filter((other) => !other.bodyUsed);
+      this.#received.push(response);
+    };
+    this.extend(pending.then(keep));
+  }
+
+  #closeUnread() {
+    if (this.#pendingTasks > 0) return;
+    for (const response of this.#received?.splice(0) ?? []) {
+      if (!response.bodyUsed && response.body?.locked === false) response.body.cancel().catch(() => {});
+    }
+  }
+}
+
+/** @returns {Call | undefined} Undefined at the top level, and in what it has started. */
+export function currentCall() {
+  return calls.getStore();
+}
+
+/**
+ * Keeps the process from ending before the work is done.
+ * @param {unknown} promise
+ */
+export function trackWork(promise) {
+  const work = Promise.resolve(promise)
+    .catch((error) => console.error("waitUntil:", error))
+    .then(() => pendingWork.delete(work));
+  pendingWork.add(work);
+  return work;
+}
+
+export async function finishWork() {
+  while (pendingWork.size > 0) await Promise.all(pendingWork);
+}
+
+/** @param {string} text Lines, each with its line end. */
+export function tagLines(text) {
+  const id = currentCall()?.token.split(" ", 1)[0];
+  if (id === undefined) return text;
+  const tag = `${LOG_SEPARATOR}${id}${LOG_SEPARATOR}`;
+  return tag + text.replace(/\n(?!$)/g, `\n${tag}`);
+}

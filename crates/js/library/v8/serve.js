@@ -1,0 +1,107 @@
+// Receives calls from the node, and runs their handlers.
+
+import {
+  adaptToWorker,
+  describeUncaught,
+  describeWrongResult,
+  env,
+  NO_FETCH,
+  runInBackground,
+} from "../runtime/handlers.js";
+import { settings } from "../runtime/settings.js";
+import { Call, currentCall } from "./call.js";
+import { callPort, Deno } from "./deno.js";
+import { CALL_HEADER, restoreBody } from "./transport.js";
+import { Request, Response } from "./web.js";
+
+/** Its value is the reason. */
+const FAILURE_HEADER = "x-onrush-failure";
+
+/** @type {import("../runtime/handlers.js").Handlers} */
+let handlers;
+
+/** @param {typeof handlers} found */
+export function serve(found) {
+  handlers = found;
+  Deno.serve({ hostname: "127.0.0.1", port: callPort, onListen() {}, onError: fail }, receive);
+}
+
+/**
+ * @param {globalThis.Request} request
+ * @param {{ completed: Promise<void> }} exchange
+ */
+function receive(request, exchange) {
+  const token = request.headers.get(CALL_HEADER);
+  // A probe of the node.
+  if (token === null) return new Response(null, { status: 204 });
+  return new Call(token, request.url, exchange).run(dispatch, request);
+}
+
+/**
+ * Returns a promise only if it has to wait, because promises are a large part of the cost of a small call.
+ * @param {Call} call
+ * @param {globalThis.Request} request
+ * @returns {globalThis.Response | Promise<globalThis.Response>}
+ */
+function dispatch(call, request) {
+  try {
+    if (handlers.scheduled || handlers.queue) {
+      const work = runInBackground(handlers, request, (context) => Object.assign(call, { context }).context);
+      if (work) return respondAfter(work, call);
+    }
+    if (!handlers.fetch) return refuse(NO_FETCH);
+
+    const result = handlers.fetch(settings.isWorker ? toWorkerRequest(request, call) : request, env, call.context);
+    if (result instanceof Response) return checkResponse(result, call);
+    return Promise.resolve(result).then((response) => checkResponse(response, call), fail);
+  } catch (error) {
+    return fail(error);
+  }
+}
+
+/**
+ * A copy, because the headers of Deno's request cannot be changed.
+ * @param {globalThis.Request} request
+ * @param {Call} call
+ */
+function toWorkerRequest(request, call) {
+  const copy = new Request(request, { redirect: "manual" });
+  const url = adaptToWorker(copy);
+  if (!url) return copy;
+  call.url = url;
+  return new Request(url, copy);
+}
+
+/**
+ * @param {Promise<void>} work It sets the call's response, perhaps before it fails.
+ * @param {Call} call
+ */
+async function respondAfter(work, call) {
+  const failure = await work.catch(fail);
+  call.hasReturned = true;
+  return /** @type {globalThis.Response} */ (call.response ?? failure);
+}
+
+/**
+ * @param {unknown} response
+ * @param {Call} call
+ */
+function checkResponse(response, call) {
+  call.hasReturned = true;
+  if (!(response instanceof Response)) return refuse(describeWrongResult(response));
+  if (response.status === 0) return refuse("the handler returned Response.error(); expected a response with a status");
+  if (response.bodyUsed) return refuse("the body of the handler's response has already been read; return a clone()");
+  return call.hasOwnStream ? restoreBody(response) : response;
+}
+
+/** @param {unknown} error */
+function fail(error) {
+  console.error("uncaught exception:", error);
+  return refuse(describeUncaught(error));
+}
+
+/** @param {string} reason The caller sees it. */
+function refuse(reason) {
+  Object.assign(currentCall() ?? {}, { hasReturned: true });
+  return new Response(null, { status: 500, headers: { [FAILURE_HEADER]: encodeURIComponent(reason.toWellFormed()) } });
+}

@@ -1,0 +1,308 @@
+// `fetch`, and the exports of `runtime/transport.js`. All requests go to the node as to a proxy, which applies `egress`
+// and its limits as on the other engine. Its side of the headers is `script/headers.rs` in `onrush-process`.
+
+import { toPairs } from "../runtime/env/small-request.js";
+import { originServer, routeToOrigin } from "../runtime/origin-server.js";
+import { STATE_URL } from "../runtime/settings.js";
+import { concatenate } from "../web/blob/bytes.js";
+import { currentCall } from "./call.js";
+import { Deno, nodePort } from "./deno.js";
+import { DECLARED_LENGTH, ReadableStream, Request, Response } from "./web.js";
+
+/** @typedef {import("../host-api").Bytes} Bytes */
+/** @typedef {import("../host-api").HeaderList} HeaderList */
+
+export const CALL_HEADER = "x-onrush-call";
+const FOR_NODE_HEADER = "x-onrush-for-node";
+const LENGTH_HEADER = "x-onrush-content-length";
+const CODING_HEADER = "x-onrush-content-encoding";
+const ERROR_HEADER = "x-onrush-fetch-error";
+
+/** Deno adds these headers, unless they have this value, which the node removes. */
+const DEFAULT_HEADERS = ["accept", "accept-encoding", "accept-language", "user-agent"];
+const ABSENT = "x-onrush-absent";
+
+const STATE_ORIGIN = "http://state.onrush.internal/";
+/** Where Neon's driver sends the statements for the `connectionString` of a database. */
+const SQL_URL = /^https?:\/\/api\.sql\.onrush\.internal\/sql$/;
+
+/** Well below what the node accepts, or idle connections would keep new ones waiting. */
+const MAX_IDLE_CONNECTIONS = 64;
+
+/** The formats of `DecompressionStream`. */
+const FORMATS = new Map(Object.entries({ gzip: "gzip", "x-gzip": "gzip", deflate: "deflate", br: "brotli" }));
+const NULL_BODY_STATUSES = [204, 205, 304];
+
+const denoFetch = globalThis.fetch;
+
+/**
+ * The compressed form of each decoded file.
+ * @type {WeakMap<globalThis.ReadableStream, { coding: string, source: globalThis.ReadableStream }>}
+ */
+const compressedFiles = new WeakMap();
+
+/**
+ * Created for the first request, because that takes some milliseconds.
+ * @type {unknown}
+ */
+let client;
+
+/**
+ * @param {RequestInfo | URL} input
+ * @param {RequestInit} [init]
+ */
+export async function fetch(input, init = undefined) {
+  let request = new Request(input, init);
+  if (!/^https?:/.test(request.url)) return await denoFetch(request);
+  const url = SQL_URL.test(request.url) ? `${STATE_URL}/sql` : routeToOrigin(request.url, ownUrl());
+  if (url !== request.url) request = new Request(url, request);
+
+  const { headers } = request;
+  if (!headers.has("accept")) headers.set("accept", "*/*");
+  if (!headers.has("user-agent")) headers.set("user-agent", "Onrush");
+  if (/^(?:no-cache|no-store|reload)$/.test(init?.cache ?? "") && !headers.has("cache-control")) {
+    headers.set("cache-control", init?.cache === "no-store" ? "no-cache, no-store" : "no-cache");
+  }
+  offerCodings(headers);
+  declareLength(headers, init?.body);
+  // As on Workers, the call's own request has `redirect: "manual"`. Deno gives it no such option.
+  const isOwn = init?.redirect === undefined && [input, init].some((it) => it instanceof Request && !it.redirect);
+  return await own(transmit(request, isOwn ? "manual" : request.redirect).then((raw) => decode(raw, false)));
+}
+
+function ownUrl() {
+  return originServer === "" ? "" : (currentCall()?.url ?? "");
+}
+
+/**
+ * Offers only codings that can be decoded, also if the headers come from a browser's request.
+ * @param {globalThis.Headers} headers
+ */
+function offerCodings(headers) {
+  // A range of compressed bytes cannot be decoded.
+  const wanted = headers.has("range") ? "" : (headers.get("accept-encoding") ?? "gzip, deflate");
+  const offered = wanted.split(/\s*,\s*/).filter((item) => FORMATS.has(item.split(";")[0].trim().toLowerCase()));
+  headers.set("accept-encoding", offered.join(", ") || "identity");
+}
+
+/**
+ * Deno would send a stream in chunks, which some servers refuse.
+ * @param {globalThis.Headers} headers
+ * @param {unknown} body
+ */
+function declareLength(headers, body) {
+  const length = headers.get("content-length") ?? (body instanceof ReadableStream && Reflect.get(body, DECLARED_LENGTH));
+  if (length) headers.set(LENGTH_HEADER, length);
+}
+
+/**
+ * The response still has its `content-encoding` under another name.
+ * @param {globalThis.Request} request
+ * @param {RequestRedirect} redirect
+ */
+async function transmit(request, redirect) {
+  const { headers, url } = request;
+  for (const name of DEFAULT_HEADERS) if (!headers.has(name)) headers.set(name, ABSENT);
+  const token = currentCall()?.token;
+  if (token) headers.set(CALL_HEADER, token);
+  const isForNode = url.startsWith(STATE_ORIGIN);
+  if (isForNode) headers.set(FOR_NODE_HEADER, "1");
+  else headers.delete(FOR_NODE_HEADER);
+
+  const proxy = { transport: "tcp", hostname: "127.0.0.1", port: nodePort };
+  client ??= Deno.createHttpClient({ proxy, http2: false, poolMaxIdlePerHost: MAX_IDLE_CONNECTIONS });
+  const options = { client, redirect: isForNode && redirect === "follow" ? "manual" : redirect };
+  let response;
+  try {
+    response = await denoFetch(request, options);
+  } catch (error) {
+    if (!(error instanceof Deno.errors.NotCapable)) throw error;
+    const host = /"(.*)"/.exec(/** @type {Error} */ (error).message)?.[1];
+    throw networkError(url, `the function's 'egress' does not list ${host}`);
+  }
+  if (response.headers.has(ERROR_HEADER)) throw networkError(response.url, await response.text());
+  return response;
+}
+
+/**
+ * The path and the query are not shown, because they may contain credentials.
+ * @param {string} url
+ * @param {string} reason
+ */
+function networkError(url, reason) {
+  return new TypeError(`fetch failed for ${url.split("/", 3).join("/")}: ${reason}`);
+}
+
+/** @param {Promise<globalThis.Response>} pending */
+function own(pending) {
+  currentCall()?.own(pending);
+  return pending;
+}
+
+/**
+ * If it decodes, removes the headers that describe the encoded bytes, so that the response can be passed on.
+ * @param {globalThis.Response} response
+ * @param {boolean} isFile
+ */
+function decode(response, isFile) {
+  const coding = response.headers.get(CODING_HEADER);
+  const format = FORMATS.get(coding?.toLowerCase() ?? "");
+  const source = format ? response.body : null;
+  if (coding === null || source === null) return showCoding(response);
+
+  // Lazily, because the source must stay unread if it is passed on.
+  /** @type {ReadableStreamDefaultReader | undefined} */
+  let reader;
+  const pull = async (/** @type {ReadableStreamDefaultController} */ controller) => {
+    reader ??= source.pipeThrough(new DecompressionStream(/** @type {CompressionFormat} */ (format))).getReader();
+    const { done, value } = await reader.read();
+    return done ? controller.close() : controller.enqueue(value);
+  };
+  const body = new ReadableStream({ pull, cancel: (reason) => (reader ?? source).cancel(reason) }, { highWaterMark: 0 });
+  if (isFile) {
+    compressedFiles.set(body, { coding, source });
+    noteOwnStream();
+  }
+  const decoded = copyResponse(response, body);
+  decoded.headers.delete(CODING_HEADER);
+  decoded.headers.delete("content-length");
+  return decoded;
+}
+
+/** @param {globalThis.Response} response */
+function showCoding(response) {
+  const coding = response.headers.get(CODING_HEADER);
+  if (coding === null) return keepLength(response);
+  const copy = copyResponse(response, response.body);
+  copy.headers.delete(CODING_HEADER);
+  copy.headers.set("content-encoding", coding);
+  return keepLength(copy);
+}
+
+/**
+ * Gives the body its length when the script takes it, so that it is not sent in chunks if it is passed on.
+ * @param {globalThis.Response} response
+ */
+function keepLength(response) {
+  const get = () => {
+    const body = Reflect.get(Response.prototype, "body", response);
+    const length = findLength(response);
+    if (body && length && !(DECLARED_LENGTH in body)) {
+      Object.defineProperty(body, DECLARED_LENGTH, { value: length });
+      noteOwnStream();
+    }
+    return body;
+  };
+  return Object.defineProperty(response, "body", { get, configurable: true });
+}
+
+/** @param {globalThis.Response} response */
+function findLength({ headers, status }) {
+  // Objects are read as a range.
+  const [first, last] = (status === 206 && headers.get("content-range")?.match(/\d+/g)) || [];
+  return headers.get("content-length") ?? (last && String(Number(last) + 1 - Number(first)));
+}
+
+/**
+ * @param {globalThis.Response} response
+ * @param {BodyInit | null} body
+ */
+function copyResponse(response, body) {
+  const { url, redirected } = response;
+  const copy = new Response(body, response);
+  return Object.defineProperties(copy, { url: { value: url }, redirected: { value: redirected } });
+}
+
+export function noteOwnStream() {
+  const call = currentCall();
+  if (call) call.hasOwnStream = true;
+}
+
+/**
+ * The response for a client: a file that was not read is compressed again, and a stream has its declared length.
+ * @param {globalThis.Response} response
+ */
+export function restoreBody(response) {
+  const { body, headers } = response;
+  if (body === null || headers.has("content-length")) return response;
+  const file = headers.has("content-encoding") ? undefined : compressedFiles.get(body);
+  const length = Reflect.get(body, DECLARED_LENGTH);
+  if (!file && !length) return response;
+
+  const restored = new Response(file?.source ?? body, response);
+  if (file) {
+    body.getReader();
+    restored.headers.set("content-encoding", file.coding);
+  } else {
+    restored.headers.set("content-length", length);
+  }
+  return restored;
+}
+
+/** @type {typeof import("../runtime/transport.js").sendRequest} */
+export async function sendRequest(method, url, headers, body) {
+  const request = new Request(url, { method, headers, body });
+  declareLength(request.headers, body);
+  return await own(transmit(request, "manual").then(showCoding));
+}
+
+/**
+ * @param {string} url
+ * @param {globalThis.Request} given
+ */
+export async function requestFile(url, given) {
+  const request = new Request(url, given);
+  if (!request.headers.has("accept-encoding")) request.headers.set("accept-encoding", "identity");
+  offerCodings(request.headers);
+  const pending = transmit(request, "manual").then((raw) => decode(raw, true));
+  // Unlike the headers from `fetch`, those of a file can be changed.
+  return await own(pending.then((response) => new Response(response.body, response)));
+}
+
+/**
+ * @param {RequestInfo | URL} input
+ * @param {RequestInit | undefined} init
+ * @param {(url: string) => string} convertUrl
+ */
+export function retarget(input, init, convertUrl) {
+  const given = new Request(input, init);
+  return { request: new Request(convertUrl(given.url), given), url: given.url, redirect: given.redirect };
+}
+
+/** @type {typeof import("../runtime/transport.js").describeRequest} */
+export function describeRequest(input) {
+  const { method, url, headers } = input instanceof Request ? input : new Request(String(input));
+  return { method, url, list: [...headers].flat() };
+}
+
+/** @type {typeof import("../runtime/transport.js").describeResponse} */
+export function describeResponse(response) {
+  if (!(response instanceof Response)) return undefined;
+  const read = async (/** @type {number} */ maxBytes) => {
+    if (response.bodyUsed) throw new TypeError("the body has already been read; read a clone()");
+    const chunks = [];
+    let size = 0;
+    const reader = response.body?.getReader();
+    for (let next = await reader?.read(); next?.value; next = await reader?.read()) {
+      chunks.push(next.value);
+      size += next.value.length;
+      if (size > maxBytes) return void reader?.cancel();
+    }
+    return concatenate(chunks);
+  };
+  return { status: response.status, list: [...response.headers].flat(), read };
+}
+
+/**
+ * @param {number} status
+ * @param {HeaderList} list
+ * @param {Bytes} content
+ */
+export function createStoredResponse(status, list, content) {
+  return new Response(NULL_BODY_STATUSES.includes(status) ? null : content, { status, headers: toPairs(list) });
+}
+
+/** @param {Bytes | string} content */
+export function toStream(content) {
+  return new Response(content).body;
+}

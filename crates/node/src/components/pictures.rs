@@ -1,0 +1,93 @@
+//! Pictures: the service of this node's gateway and functions, and the owner of its share of the sources.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use async_trait::async_trait;
+use http::{Request, StatusCode};
+use onrush_assets::{Assets, FileRequest, Requester};
+use onrush_cache::Purges;
+use onrush_egress::{HostConnector, Transport, public_tls};
+use onrush_invoke::{Body, Invoke, InvokeError};
+use onrush_pictures::{
+    COMPONENT_NAME, FontFiles, FontLibrary, HostParts, PictureHost, PictureService, ResultStore, ServiceParts,
+    SourceReader, component_spec, write_component,
+};
+use onrush_system::DiskReserve;
+use onrush_types::{ArtifactRef, FunctionName};
+use onrush_worker::{PictureComponent, Worker};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::{components::load_source, context::NodeContext, data_paths::data_paths, node_base::NodeBase};
+
+/// What the service and the host share.
+pub(crate) struct PictureParts {
+    fonts: Arc<FontLibrary>,
+    reader: Arc<SourceReader>,
+    purges: Arc<Purges>,
+}
+
+impl PictureParts {
+    pub(crate) fn new(assets: &Arc<Assets>, purges: &Arc<Purges>) -> Self {
+        let fonts = FontLibrary::new(Arc::new(StaticFonts(Arc::clone(assets))));
+        Self { fonts, reader: SourceReader::new(), purges: Arc::clone(purges) }
+    }
+
+    /// Gives the worker the component. Calls that are not for pictures go to `next`.
+    pub(crate) fn build_host(
+        &self,
+        base: &NodeBase,
+        context: &NodeContext,
+        worker: &Arc<Worker>,
+        next: Arc<dyn Invoke>,
+    ) -> anyhow::Result<Arc<PictureHost>> {
+        let directory = data_paths(&base.dir).pictures;
+        let reserve = DiskReserve { bytes: base.settings.tune.artifacts.reserve.0 };
+        let store = ResultStore::new(directory.join("results"), reserve);
+        self.purges.add_store(store.clone());
+        let directory = parking_lot::Mutex::new(directory);
+        let open = Arc::new(move || write_component(&directory.lock()));
+        worker.use_picture_component(PictureComponent { name: COMPONENT_NAME.parse()?, spec: component_spec, open });
+
+        Ok(PictureHost::new(HostParts {
+            next,
+            worker: worker.clone(),
+            load: load_source(worker),
+            node: context.name.as_str().into(),
+            store,
+            fonts: Arc::clone(&self.fonts),
+            reader: Arc::clone(&self.reader),
+            purges: Arc::clone(&self.purges),
+        }))
+    }
+
+    /// Remote sources are limited to the addresses that functions may reach.
+    pub(crate) fn build_service(self, base: &NodeBase, router: Arc<dyn Invoke>) -> anyhow::Result<Arc<PictureService>> {
+        let egress = &base.settings.tune.wasm.egress;
+        let tls = public_tls(egress.authorities.as_deref()).map_err(anyhow::Error::msg);
+        let transport = Transport::Restricted(HostConnector::new(egress.address_rules()));
+        let http = transport.into_client(tls.context("[tune.wasm.egress] authorities")?);
+        let Self { fonts, reader, purges } = self;
+        Ok(PictureService::new(ServiceParts { router, http, fonts, reader, purges }))
+    }
+}
+
+struct StaticFonts(Arc<Assets>);
+
+#[async_trait]
+impl FontFiles for StaticFonts {
+    async fn open(
+        &self,
+        function: &FunctionName,
+        archive: ArtifactRef,
+        path: &str,
+    ) -> Result<Option<Body>, InvokeError> {
+        const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.');
+        let (parts, ()) = Request::new(()).into_parts();
+        let path = &utf8_percent_encode(path, ENCODED).to_string();
+        let request =
+            FileRequest { function, archive, requester: Requester::Function, parts: &parts, path, prefix: None };
+        let response = self.0.respond(request).await?;
+        Ok(response.filter(|response| response.status() == StatusCode::OK).map(http::Response::into_body))
+    }
+}

@@ -1,0 +1,35 @@
+//! The renderer skips what it cannot load. A refusal tells the author why a part of the picture would be missing.
+
+use resvg::usvg::roxmltree::{Document, Node};
+
+use crate::error::{Error, Result};
+
+pub fn check(document: &Document<'_>) -> Result<()> {
+    match document.descendants().find_map(find_external) {
+        Some(target) => Err(Error::external_reference(target)),
+        None => Ok(()),
+    }
+}
+
+fn find_external<'a>(node: Node<'a, '_>) -> Option<&'a str> {
+    if node.is_text() && node.parent()?.has_tag_name("style") {
+        return find_in_css(node.text()?);
+    }
+    node.attributes().find_map(|attribute| match attribute.name() {
+        // A link is only followed by a click.
+        "href" => Some(attribute.value().trim()).filter(|target| !node.has_tag_name("a") && is_external(target)),
+        "style" | "fill" | "stroke" | "filter" | "mask" | "clip-path" => find_in_css(attribute.value()),
+        _ => None,
+    })
+}
+
+fn find_in_css(css: &str) -> Option<&str> {
+    let urls = css.split("url(").skip(1).filter_map(|rest| rest.split(')').next());
+    let imports = css.split("@import").skip(1).filter_map(|rest| rest.split(';').next());
+    urls.chain(imports).map(|target| target.trim().trim_matches(['"', '\''])).find(|target| is_external(target))
+}
+
+fn is_external(target: &str) -> bool {
+    let is_data = target.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("data:"));
+    !(target.is_empty() || target.starts_with('#') || is_data)
+}

@@ -1,0 +1,29 @@
+//! Resizes and renders the pictures of functions: `/cdn-cgi/image/` and `env.IMAGES`.
+//!
+//! Knows: the options of pictures, what identifies a source, which variants it may have, and where results are kept.
+//! Does not know: routes and their filters, which node owns a source, and pixels, which only `component` handles.
+//!
+//! [`PictureService`] runs where a request arrives, and sends a job to the [`PictureHost`] of the node that owns the
+//! source's digest. `docs/internals/design/pictures.md` has the reasons.
+mod component; // the built-in component, and its messages
+mod error;
+mod flights; // concurrent requests share one piece of work
+mod fonts; // a function's fonts, from its static files
+mod host; // the owner of a source: makes each result once
+mod job; // what the service asks of a host
+mod metrics;
+mod options; // what a result shall look like (pure)
+mod picture_url; // the parts of /cdn-cgi/image/OPTIONS/SOURCE (pure)
+mod service; // answers URLs and the binding
+mod source; // reads sources within a memory budget
+mod store; // results on disk
+
+pub use self::{
+    component::{COMPONENT_NAME, component_spec, write_component},
+    fonts::{FontFiles, FontLibrary},
+    host::{HostParts, PictureHost},
+    picture_url::PictureUrl,
+    service::{PictureService, ServiceParts, Site, UrlRequest},
+    source::SourceReader,
+    store::ResultStore,
+};

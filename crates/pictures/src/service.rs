@@ -1,0 +1,199 @@
+//! Answers requests for pictures on the node where they arrive: from its memory, or with a job for the source's owner.
+
+mod open_source; // fetches the source of a URL as its client would
+mod response; // a variant as a response
+mod url_request; // the steps of /cdn-cgi/image/
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::{
+    Method, Request, Response,
+    header::{CONTENT_TYPE, ETAG},
+};
+use moka::sync::Cache;
+use onrush_cache::{CacheSubject, PurgeMark, Purges};
+use onrush_egress::HttpClient;
+use onrush_invoke::{Body, Deadline, Invoke, InvokeError, announced_length};
+use onrush_types::{Code, FunctionName, FunctionSpec};
+
+use self::open_source::{KnownSource, OpenSource};
+pub use self::url_request::{Site, UrlRequest};
+use crate::{
+    component,
+    error::{PictureError, Refusal, internal},
+    flights::{Flights, hash_fields},
+    fonts::{FontLibrary, FontList},
+    job::{Job, Picture, read_outcome},
+    metrics::RequestMetrics,
+    options::{Options, Output},
+    source::{SourceId, SourceReader},
+};
+
+/// For the results that this node has served recently.
+const MEMORY_BYTES: u64 = 64 << 20;
+
+/// Sources up to this size are sent with their first job, which saves a round trip.
+const MAX_EAGER_BYTES: usize = 64 << 10;
+
+/// What a [`PictureService`] uses.
+pub struct ServiceParts {
+    /// Delivers jobs.
+    pub router: Arc<dyn Invoke>,
+    /// Downloads sources from the hosts in `remote`.
+    pub http: HttpClient,
+    /// Has the fonts for SVG.
+    pub fonts: Arc<FontLibrary>,
+    /// Reads sources.
+    pub reader: Arc<SourceReader>,
+    /// Tells what must be forgotten.
+    pub purges: Arc<Purges>,
+}
+
+/// Answers `/cdn-cgi/image/` and the binding.
+pub struct PictureService {
+    parts: ServiceParts,
+    /// By their URL and `etag`, so that their content is not read again.
+    sources: Cache<blake3::Hash, Arc<KnownSource>>,
+    reads: Flights<Result<OpenSource, PictureError>>,
+    /// By their source's content, so that none is found without it.
+    results: Cache<blake3::Hash, (Picture, PurgeMark)>,
+    jobs: Flights<Result<Picture, PictureError>>,
+    metrics: RequestMetrics,
+}
+
+/// A job with the function that it is for.
+struct FunctionJob<'j> {
+    function: &'j FunctionName,
+    job: Job,
+    /// Taken before the source was read.
+    mark: PurgeMark,
+    /// The source, if this request has read it.
+    content: Option<Bytes>,
+}
+
+impl PictureService {
+    /// Its metrics go to the recorder that is installed now.
+    pub fn new(parts: ServiceParts) -> Arc<Self> {
+        // Owners expire what they are not asked for, so results do not stay here for long.
+        let results = Cache::builder()
+            .max_capacity(MEMORY_BYTES)
+            .weigher(|_, (picture, _): &(Picture, PurgeMark)| picture.weight())
+            .time_to_live(Duration::from_secs(600))
+            .build();
+        let sources = Cache::builder().max_capacity(10_000).time_to_idle(Duration::from_secs(3_600)).build();
+        let metrics = RequestMetrics::new();
+        Arc::new(Self { parts, sources, reads: Flights::new(), results, jobs: Flights::new(), metrics })
+    }
+
+    /// Checks a version for its deploy.
+    ///
+    /// # Errors
+    /// `bad_request` if a font is missing or unusable.
+    pub async fn check(&self, function: &FunctionName, spec: &FunctionSpec) -> Result<(), InvokeError> {
+        self.parts.fonts.check(function, spec).await
+    }
+
+    /// Answers `POST pictures/OPTIONS` or `POST pictures/info` of a function, whose body is the source. `path` is what
+    /// follows `pictures/`.
+    ///
+    /// # Errors
+    /// The cluster has failed. Refusals of the source or the options are responses.
+    pub async fn answer_function(
+        &self,
+        function: &FunctionName,
+        spec: &FunctionSpec,
+        path: &str,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, InvokeError> {
+        let outcome = self.transform(function, spec, path, request).await;
+        self.metrics.count(&outcome);
+        outcome.or_else(PictureError::into_response)
+    }
+
+    async fn transform(
+        &self,
+        function: &FunctionName,
+        spec: &FunctionSpec,
+        path: &str,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, PictureError> {
+        if spec.pictures.is_none() {
+            return Err(Refusal::of_code(Code::Forbidden, "the function may not use pictures: set `pictures`").into());
+        }
+        let (head, body) = request.into_parts();
+        if head.method != Method::POST {
+            return Err(Refusal::of_code(Code::BadRequest, "expected POST, with the picture as the body").into());
+        }
+        let output = if path == "info" { None } else { Some(Options::parse(path)?.output) };
+
+        let mark = self.parts.purges.mark(&function.namespace);
+        let content = self.parts.reader.read(&function.namespace, body, announced_length(&head.headers)).await?;
+        let size = content.len();
+        let job = new_job(spec, SourceId::of(&content).await?, output, CacheSubject::new(&function.name));
+        let job = FunctionJob { function, job: Job { is_nested: true, ..job }, mark, content: Some(content.clone()) };
+        let picture = self.find(job, std::future::ready(Ok(content))).await?;
+
+        let content = if path == "info" { describe(&picture, size)? } else { picture.content };
+        let response = Response::builder().header(CONTENT_TYPE, picture.media_type);
+        Ok(response.header(ETAG, format!("\"{}\"", picture.tag)).body(Body::whole(content)).map_err(internal)?)
+    }
+
+    /// The result of a job. `read_source` runs only if the owner needs the source, and the job lacks it.
+    async fn find(
+        &self,
+        job: FunctionJob<'_>,
+        read_source: impl Future<Output = Result<Bytes, PictureError>>,
+    ) -> Result<Picture, PictureError> {
+        let FunctionJob { function, job, mark, content } = job;
+        let result = serde_json::to_vec(&(function, &job.output, &job.fonts)).map_err(internal)?;
+        let key = hash_fields(&[&job.source.digest, &result]);
+        if let Some((picture, _)) = self.results.get(&key).filter(|(_, mark)| !mark.is_purged(&job.subject)) {
+            return Ok(picture);
+        }
+
+        // Only a failure to read the source is this request's own.
+        let work = async {
+            let eager = content.clone().filter(|content| content.len() <= MAX_EAGER_BYTES);
+            let mut outcome = self.send(function, &job, eager.unwrap_or_default()).await;
+            if matches!(outcome, Ok(None)) {
+                let content = match content {
+                    Some(content) => content,
+                    None => read_source.await?,
+                };
+                outcome = self.send(function, &job, content).await;
+            }
+            let outcome = outcome.and_then(|picture| Ok(picture.ok_or_else(|| internal("the source was not taken"))?));
+            if let Ok(picture) = &outcome {
+                self.results.insert(key, (picture.clone(), mark));
+            }
+            Ok::<_, PictureError>(outcome)
+        };
+        self.jobs.join(key, Box::pin(work)).await?
+    }
+
+    /// Repeats a job whose owner was lost, which is harmless. It has a deadline of its own, because requests share it.
+    async fn send(&self, function: &FunctionName, job: &Job, source: Bytes) -> Result<Option<Picture>, PictureError> {
+        let deadline = Deadline::after(component::TIMEOUT);
+        let attempt = || async {
+            let call = job.to_call(function, source.clone(), deadline)?;
+            read_outcome(self.parts.router.invoke(call).await?.response).await
+        };
+        match attempt().await {
+            Err(PictureError::Failed(error)) if error.code == Code::OutcomeUnknown => attempt().await,
+            outcome => outcome,
+        }
+    }
+}
+
+fn new_job(spec: &FunctionSpec, source: SourceId, output: Option<Output>, subject: CacheSubject) -> Job {
+    let fonts = if source.is_svg { FontList::of(spec) } else { None };
+    Job { source, output, fonts, subject, is_nested: false }
+}
+
+/// Adds the size of the file, which a master does not know, to the component's description.
+fn describe(info: &Picture, size: usize) -> Result<Bytes, InvokeError> {
+    let mut fields: serde_json::Map<_, _> = serde_json::from_slice(&info.content).map_err(internal)?;
+    fields.insert("fileSize".to_owned(), size.into());
+    Ok(serde_json::Value::Object(fields).to_string().into())
+}

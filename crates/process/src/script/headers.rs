@@ -1,0 +1,64 @@
+//! The headers between the node and the engine. The engine's HTTP client adds and drops headers, and decodes bodies, by
+//! itself. These undo that, so that a script sends and gets the same on each engine.
+
+use http::{
+    HeaderMap, HeaderName, Request, Uri,
+    header::{
+        ACCEPT, ACCEPT_ENCODING, ACCEPT_LANGUAGE, CONTENT_ENCODING, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT,
+    },
+};
+use onrush_invoke::InvokeError;
+use onrush_types::Code;
+
+/// Of a response to a call: why the call has failed, as the name of a form's field.
+const FAILURE: HeaderName = HeaderName::from_static("x-onrush-failure");
+
+/// Of a request: the script has asked for the node itself. Without it, a redirect could lead to the script's stores.
+const FOR_NODE: HeaderName = HeaderName::from_static("x-onrush-for-node");
+
+/// Of a request: the length of a body that is a stream.
+const STREAM_LENGTH: HeaderName = HeaderName::from_static("x-onrush-content-length");
+
+/// Of a response to a request: its `content-encoding`.
+const CODING: HeaderName = HeaderName::from_static("x-onrush-content-encoding");
+
+/// The value of a header that the request does not have.
+const ABSENT: &str = "x-onrush-absent";
+
+/// The error that the engine has sent instead of a response.
+pub(crate) fn find_failure(headers: &HeaderMap) -> Option<InvokeError> {
+    let (why, _) = form_urlencoded::parse(headers.get(FAILURE)?.as_bytes()).next()?;
+    Some(InvokeError::function(Code::FunctionFailed, why))
+}
+
+/// Turns a request of the engine into one below `$ONRUSH_STATE_URL`. Returns whether it is for another host.
+pub(crate) fn restore_request<B>(request: &mut Request<B>) -> bool {
+    let headers = request.headers_mut();
+    for name in [ACCEPT, ACCEPT_ENCODING, ACCEPT_LANGUAGE, USER_AGENT] {
+        if headers.get(&name).is_some_and(|value| value == ABSENT) {
+            headers.remove(name);
+        }
+    }
+    let length = headers.remove(STREAM_LENGTH);
+    if let (Some(_), Some(length)) = (headers.remove(TRANSFER_ENCODING), length) {
+        headers.insert(CONTENT_LENGTH, length);
+    }
+    headers.remove(HOST);
+    if headers.remove(FOR_NODE).is_some() {
+        return false;
+    }
+
+    let url: String = form_urlencoded::byte_serialize(request.uri().to_string().as_bytes()).collect();
+    // If the URL is too long now, the node answers that there is none.
+    let uri = format!("/v1/cache/fetch?url={url}").parse();
+    *request.uri_mut() = uri.unwrap_or_else(|_| Uri::from_static("/v1/cache/fetch"));
+    true
+}
+
+/// Keeps the engine from decoding a response.
+pub(crate) fn hide_coding(headers: &mut HeaderMap) {
+    for coding in headers.get_all(CONTENT_ENCODING).iter().cloned().collect::<Vec<_>>() {
+        headers.append(CODING, coding);
+    }
+    headers.remove(CONTENT_ENCODING);
+}

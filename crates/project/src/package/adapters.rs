@@ -1,0 +1,131 @@
+//! Modules that fit the server of a framework to the cluster. A function loads one with `NODE_OPTIONS`, and the deploy
+//! then adds them to its package, so that the project has no copy to keep up to date.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use serde_json::json;
+
+use super::{
+    combine_in_zip,
+    entries::PackageEntries,
+    next_build::{NextBuild, STANDALONE, STATIC},
+};
+use crate::{ProjectError, Report, artifact::LocalArtifact};
+
+const FOLDER: &str = "node_modules/@onrush/adapters";
+
+const MODULES: [(&str, &str); 4] = [
+    ("origin.cjs", include_str!("adapters/origin.cjs")),
+    ("next.cjs", include_str!("adapters/next.cjs")),
+    ("cache-handlers.cjs", include_str!("adapters/cache-handlers.cjs")),
+    ("store.cjs", include_str!("adapters/store.cjs")),
+];
+
+/// What Node.js loads before the server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Adapter {
+    /// Gives a server the client's scheme and address.
+    Origin,
+    /// Also shares the cache of Next.js through a store.
+    Next,
+}
+
+impl Adapter {
+    /// The adapter that a value of `NODE_OPTIONS` loads.
+    pub fn find_in(options: &str) -> Option<Self> {
+        [Self::Next, Self::Origin].into_iter().find(|adapter| options.contains(adapter.module()))
+    }
+
+    pub(crate) const fn module(self) -> &'static str {
+        match self {
+            Self::Origin => "@onrush/adapters/origin.cjs",
+            Self::Next => "@onrush/adapters/next.cjs",
+        }
+    }
+
+    /// Packages a directory with the adapter. A standalone build of Next.js also gets the files that it leaves out.
+    ///
+    /// # Errors
+    /// The directory is missing or cannot be read, or `command` does not start the server of the build.
+    pub fn read_package(self, path: &Path, command: &str, report: Report<'_>) -> Result<LocalArtifact, ProjectError> {
+        let shown = path.display();
+        let standalone = NextBuild::of_part(path, STANDALONE).filter(|_| self == Self::Next);
+        if !path.is_dir() {
+            let remedy = match standalone {
+                Some(_) => "set `output: \"standalone\"` in next.config, and build the project",
+                None => "build the project, or correct `source`",
+            };
+            return Err(ProjectError::bad_request(format!("{shown} is not a directory; {remedy}")));
+        }
+
+        let mut sources = vec![(PathBuf::new(), path.to_owned())];
+        let server_folder = standalone.as_ref().map(NextBuild::find_server_folder).unwrap_or_default();
+        if let Some(build) = &standalone {
+            check_command(command, &server_folder.join("server.js"))?;
+            // Next.js reads pictures from them to resize them.
+            let parts = ["public", STATIC].map(|name| (server_folder.join(name), build.project.join(name)));
+            sources.extend(parts.into_iter().filter(|(_, source)| source.is_dir()));
+        }
+        let mut texts = Vec::from(MODULES.map(|(name, text)| (format!("{FOLDER}/{name}"), text.to_owned())));
+        if self == Self::Next {
+            let built_at = standalone.unwrap_or_else(|| NextBuild::new(path)).read_time();
+            let build = json!({ "builtAt": built_at, "folder": server_folder.to_string_lossy() });
+            texts.push((format!("{FOLDER}/build.json"), build.to_string()));
+        }
+
+        let convert_error = |error: io::Error| ProjectError::internal(format!("{shown}: {error}"));
+        let mut folders = Vec::new();
+        for (place, source) in sources {
+            let entries = PackageEntries::collect(&source).map_err(convert_error)?;
+            entries.report(report);
+            folders.push((place, entries));
+        }
+        LocalArtifact::new(path, combine_in_zip(&folders, &texts).map_err(convert_error)?)
+    }
+}
+
+/// Before the first build, `init` cannot know the folder that a workspace gives the server.
+fn check_command(command: &str, server: &Path) -> Result<(), ProjectError> {
+    if command != "node server.js" || server == Path::new("server.js") {
+        return Ok(());
+    }
+    let why =
+        format!("Next.js has built the project as part of a workspace; set command = \"node {}\"", server.display());
+    Err(ProjectError::bad_request(why))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, io::Cursor};
+
+    use super::*;
+
+    #[test]
+    fn a_standalone_build_in_a_workspace_gets_its_static_files_beside_its_server() {
+        let home = tempfile::tempdir().unwrap();
+        let project = home.path().join("apps/web");
+        let built = ["server.js", "public/a.png", ".env"].map(|name| format!("{STANDALONE}/apps/web/{name}"));
+        for name in built.iter().map(String::as_str).chain(["public/a.png", "public/b.png", ".next/static/c.js"]) {
+            fs::create_dir_all(project.join(name).parent().unwrap()).unwrap();
+            fs::write(project.join(name), "").unwrap();
+        }
+        let read = |command| Adapter::Next.read_package(&project.join(STANDALONE), command, &drop);
+        assert!(read("node server.js").unwrap_err().to_string().contains("\"node apps/web/server.js\""));
+
+        let mut zip = zip::ZipArchive::new(Cursor::new(read("node apps/web/server.js").unwrap().bytes)).unwrap();
+        let names: Vec<_> = (0..zip.len()).map(|at| zip.by_index(at).unwrap().name().unwrap().into_owned()).collect();
+        let own: Vec<_> = names.iter().filter_map(|name| name.strip_prefix("apps/web/")).collect();
+        assert_eq!(own, ["public/a.png", "server.js", "public/b.png", ".next/static/c.js"]);
+        let build = io::read_to_string(zip.by_name(&format!("{FOLDER}/build.json")).unwrap()).unwrap();
+        assert!(build.contains(r#""folder":"apps/web""#), "{build}");
+    }
+
+    #[test]
+    fn a_missing_standalone_build_names_the_setting() {
+        let error = Adapter::Next.read_package(Path::new("/no/such/.next/standalone"), "", &drop).unwrap_err();
+        assert!(error.to_string().contains("output: \"standalone\""), "{error}");
+    }
+}
