@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The demo, run by `./x demo`: three nodes on loopback create thumbnails of a picture, one and then 200 at once.
+# The demo, run by `./x demo`: three nodes on loopback serve examples/poster to 200 visitors at once, and delete it.
 #
 #   scripts/demo.sh [--once] [--binary ONRUSH]
 set -euo pipefail
@@ -7,9 +7,9 @@ set -euo pipefail
 root=$(realpath "$(dirname "$0")/..")
 cd "$root"
 target=${ONRUSH_X_TARGET:-${CARGO_TARGET_DIR:-$root/target}}
-picture=examples/image/sample.jpg
+picture=examples/poster/sample.jpg
 readonly root target picture
-readonly CALLS=200 SIDE=160
+readonly VISITORS=200
 unset ONRUSH_API ONRUSH_TOKEN ONRUSH_GATEWAY ONRUSH_NAMESPACE
 
 # shellcheck source=scripts/lib/build.sh
@@ -76,10 +76,37 @@ free_port() {
   fail "no free port between $1 and $port"
 }
 
-# post_picture CURL_ARGUMENT...: prints the status, the seconds and the node of each call.
-post_picture() {
-  curl -sS --noproxy '*' -H 'content-type: image/jpeg' --data-binary "@$picture" \
-    -w '%{http_code} %{time_total} %header{x-onrush-node}\n' "$@"
+# send GATEWAY PATH CURL_ARGUMENT...: all gateways serve one site, as behind a load balancer.
+send() { curl -sS --noproxy '*' --max-time 120 -H "host: ${gateways[0]}" "${@:3}" "http://${gateways[$1]}$2"; }
+
+# field NAME: prints a text of the JSON object on standard input.
+field() { sed -n "s/.*\"$1\":\"\([^\"]*\)\".*/\1/p"; }
+
+# publish TITLE: uploads the picture, and sets `id` and `key`.
+publish() {
+  local upload
+  upload=$(send 0 /api/uploads -f -X POST) || fail "no upload was signed"
+  id=$(field id <<<"$upload") key=$(field key <<<"$upload")
+  send 0 "$(field url <<<"$upload")" -f -T "$picture" -o /dev/null || fail "the photo was not stored"
+  send 0 "/api/posters/$id" -f -X PUT -H "x-poster-key: $key" -d "$1" -o /dev/null || fail "it was not published"
+}
+
+# visit COUNT: each visitor gets the page, the card and one width at once. Prints the status and seconds of each request.
+visit() {
+  local i path
+  for ((i = 0; i < $1; i++)); do
+    for path in "p/$id?fbclid=$i" "p/$id/card.jpg" "cdn-cgi/image/width=$((i % 4 * 400 + 400)),format=auto/p/$id/photo.jpg"; do
+      printf 'url = "http://%s/%s"\noutput = "/dev/null"\n' "${gateways[i % 3]}" "$path"
+    done
+  done | curl -sS --no-progress-meter --noproxy '*' --max-time 120 -Z --parallel-immediate --parallel-max "$1" -K - \
+    -H "host: ${gateways[0]}" -H 'accept: image/webp,*/*' -w '%{http_code} %{time_total}\n'
+}
+
+# count_decodes SOURCE: the sum over all nodes.
+count_decodes() {
+  local api
+  for api in "${apis[@]}"; do curl -sS --noproxy '*' "http://$api/metrics"; done |
+    awk -v label="source=\"$1\"" '/^onrush_pictures_decodes_total/ && index($0, label) { sum += $2 } END { print sum + 0 }'
 }
 
 # jpeg_size FILE: prints WIDTHxHEIGHT, from the frame header.
@@ -132,30 +159,17 @@ say "three nodes are ready after $((SECONDS - started)) s:"
 "$bin" cluster status --api "http://${apis[0]}"
 
 say
-say "deploying examples/image through node1"
-"$bin" deploy image --wasm examples/prebuilt/image.wasm --api "http://${apis[0]}"
-
-url="http://${gateways[1]}/function/image?w=$SIDE&h=$SIDE&fit=cover"
-say
-say "one picture through node2: $(jpeg_size "$picture"), $(stat -c %s "$picture") bytes"
-answer=$(post_picture --max-time 60 -o "$work/thumbnail.jpg" "$url") || fail "the call was not answered"
-read -r status seconds node <<<"$answer"
-[[ $status == 200 ]] || fail "the call was answered with $status: $(head -c 300 "$work/thumbnail.jpg")"
-size=$(jpeg_size "$work/thumbnail.jpg")
-say "  $size, $(stat -c %s "$work/thumbnail.jpg") bytes, from node $node in $seconds s"
-check "the thumbnail is ${SIDE}x$SIDE" test "$size" = "${SIDE}x$SIDE"
+say "deploying examples/poster through node1, and uploading a photo of $(jpeg_size "$picture")"
+"$bin" up -f examples/poster --api "http://${apis[0]}"
+publish "Midsummer in the meadow"
+before=$(count_decodes original)
 
 say
-say "$CALLS calls at once through node1"
-burst="http://${gateways[0]}/function/image?w=$SIDE&h=$SIDE&fit=cover"
-for ((i = 0; i < CALLS; i++)); do printf 'url = "%s"\noutput = "/dev/null"\n' "$burst"; done >"$work/urls"
+say "$VISITORS visitors open the new poster at once, through three gateways"
 began=$(date +%s%N)
-post_picture --max-time 120 -Z --parallel-immediate --parallel-max "$CALLS" -K "$work/urls" \
-  >"$work/burst" 2>"$work/burst.err" ||
+visit "$VISITORS" >"$work/burst" 2>"$work/burst.err" ||
   { sort "$work/burst.err" | uniq -c | head -n 5; say "  (curl reported errors)"; }
 total=$((($(date +%s%N) - began) / 1000000))
-
-awk '$1 == 200 { print $3 }' "$work/burst" | sort | uniq -c | awk '{ printf "  node %s ran %d\n", $2, $1 }'
 awk '$1 == 200 { print $2 * 1000 }' "$work/burst" | sort -n | awk -v total="$total" '
   { t[NR] = $1 }
   END {
@@ -163,16 +177,25 @@ awk '$1 == 200 { print $2 * 1000 }' "$work/burst" | sort -n | awk -v total="$tot
     printf "  %d succeeded within %d ms; p50 %d ms, p99 %d ms\n", NR, total, t[int((NR + 1) / 2)], t[int(NR * 0.99 + 0.5)]
   }'
 good=$(grep -c '^200 ' "$work/burst" || true)
-workers=$(awk '$1 == 200 { print $3 }' "$work/burst" | sort -u | wc -l)
-check "all $CALLS calls succeeded ($good)" test "$good" = "$CALLS"
-check "at least two nodes ran calls ($workers)" test "$workers" -ge 2
+decodes=$(($(count_decodes original) - before)) cards=$(count_decodes svg)
+send 1 "/p/$id/card.jpg" -f -o "$work/card.jpg" || fail "the card was not served"
+check "all got the page, the card and one of four widths ($good requests)" test "$good" = $((3 * VISITORS))
+check "the photo was decoded once ($decodes)" test "$decodes" = 1
+check "one card was drawn ($cards)" test "$cards" = 1
+check "the card has 1200x630 pixels" test "$(jpeg_size "$work/card.jpg")" = 1200x630
+
+say
+say "its author deletes it through node3"
+send 2 "/api/posters/$id" -f -X DELETE -H "x-poster-key: $key" || fail "it was not deleted"
+check "no gateway serves any part of it" test "$(visit 12 | grep -c '^404 ')" = 36
 
 if [[ $once == yes ]]; then exit "$bad"; fi
 
+publish "Made by three nodes"
 cat <<TEXT
 
-The cluster stays up until Ctrl-C. Try, in another terminal:
-  curl -s --data-binary @$picture -o thumbnail.jpg 'http://${gateways[2]}/function/image?w=320'
+The cluster stays up until Ctrl-C. Open http://${gateways[0]}/p/$id, or make a poster at http://${gateways[0]}/.
+In another terminal:
   $bin list --api http://${apis[0]}
   $bin cluster status --api http://${apis[2]}
 TEXT

@@ -48,10 +48,11 @@ build_programs() {
   cargo build --locked --workspace --manifest-path tests/programs/Cargo.toml --target-dir "$target/tmp/programs"
 }
 
-# On the host, without optimisation. The example is a workspace of its own, so `--workspace` misses it.
+# On the host, without optimisation. The example is a workspace of its own, so `--workspace` misses it, and
+# the code that it shares with the picture component.
 test_image_service() {
-  cargo test --locked --lib --manifest-path examples/image-service/Cargo.toml \
-    --target-dir "$target/tmp/image-service" "$@"
+  cargo test --locked --lib --manifest-path examples/image-service/Cargo.toml -p image-service \
+    -p onrush-picture-files --target-dir "$target/tmp/image-service" "$@"
 }
 
 # In a subshell, because it exits if it cannot install.
@@ -84,6 +85,7 @@ run_tests() {
 fetch_tools() {
   (use_venv python tests/programs/python.txt) || true
   (use_venv python-tools tests/programs/python-tools.txt) || true
+  (use_venv deno tests/programs/deno.txt) || true
 }
 
 # Fills Cargo's cache for the last steps with only the processor time that tests and checks leave. Those steps repeat
@@ -115,6 +117,9 @@ if [[ -f $python_dir/complete ]]; then export ONRUSH_PYTHON=$python_dir/bin/pyth
 step "uv, Poetry and Pipenv" use_venv python-tools tests/programs/python-tools.txt
 tools_dir=$(venv_path python-tools tests/programs/python-tools.txt)
 if [[ -f $tools_dir/complete ]]; then export ONRUSH_PYTHON_TOOLS=$tools_dir/bin; fi
+step "Deno" use_venv deno tests/programs/deno.txt
+deno_dir=$(venv_path deno tests/programs/deno.txt)
+if [[ -f $deno_dir/complete ]]; then export ONRUSH_DENO=$deno_dir/bin/deno; fi
 
 # In a process group of its own, so that an interrupted run can end it.
 set -m
@@ -133,9 +138,11 @@ start_step "example receipts" tests/checks/receipts.sh "$target/debug/onrush"
 start_step "modules agree with esbuild" tests/checks/modules.sh "$target/debug/onrush"
 start_step "Python client" tests/checks/python-client.sh "$target/debug/onrush"
 start_step "pages of the example tickets" tests/checks/tickets.sh "$target/debug/onrush"
+start_step "picture component" tests/checks/picture-component.sh "$target/debug/onrush"
 start_step "released commands" python3 -B tests/clients/released_commands.py "$target/debug/onrush"
 start_step "Node.js client" tests/checks/node-client.sh "$target/debug/onrush"
 start_step "page of the image service" tests/checks/image-service.sh "$target/debug/onrush"
+start_step "example poster" tests/checks/poster.sh "$target/debug/onrush"
 start_step "systemd unit" tests/checks/unit.sh
 start_step "monitoring files" tests/checks/monitoring.sh "$target/debug/onrush"
 start_step "images as in Docker" tests/checks/containers.sh "$target/debug/onrush"
