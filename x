@@ -24,7 +24,7 @@ help() {
   cat <<'TEXT'
 ./x VERB
 
-  demo [--once]     start a cluster of three nodes on loopback, call a function, run until Ctrl-C
+  demo [--once]     start a cluster of three nodes on loopback, share a poster, run until Ctrl-C
                     (--once: stop by itself; the exit code is 0 if all checks passed)
   test              all checks of CI: format, lints, tests, documentation, Docker Compose
   test CRATE [FILTER]
@@ -37,8 +37,10 @@ help() {
   bench bursts ONRUSH [CASE...] [--beside FILE]
                     bursts from zero, around a broken node, beside a backlog, under a rate limit; JavaScript;
                     machines; PostgreSQL; ten million keys and calls (--help)
-  bench handlers ONRUSH --packages FOLDER [HANDLER...] [--beside FILE]
+  bench handlers ONRUSH --packages FOLDER [HANDLER...] [--v8] [--beside FILE]
                     the processor time of typical scripts, beside Deno; the folder has their libraries (--help)
+  bench pictures ONRUSH [--nodes N] [--rounds N]
+                    the processor time, sizes and quality of resized photos and of cards, beside libvips
   sim [OPTIONS]     simulate load balancing over 1,000 nodes, compare it with queueing theory and other policies, and
                     write tables and plots into target/simulation
                     (takes minutes; --effort 10 is a quick version)
@@ -46,7 +48,7 @@ help() {
   guests [NAME...]  build the example functions and the guests of tests into their folders "prebuilt"
   release [--binary FILE] [--out DIR] [--fast]
                     build a static binary, and make a tarball, a .deb and a wheel in target/dist
-                    (--fast: without profile-guided optimisation and the rebuild of the JavaScript engine, and less
+                    (--fast: without profile-guided optimisation and the rebuild of built-in components, and less
                     compressed)
   release --check   install and run each of them on a clean Debian, in containers
   setup             install the packages that a build needs; the other verbs install their own
@@ -123,7 +125,7 @@ setup_lints() {
 
 # Guests are compiled with rustup's wasm32-wasip2 target if it is installed, otherwise with Debian's Rust.
 setup_guests() {
-  need_packages "to compile guests with C" clang clang-19 llvm-19 lld lld-19 patch wasi-libc
+  need_packages "to compile guests with C" clang clang-19 llvm-19 lld lld-19 patch wasi-libc libsimde-dev
   [[ -d $(rustc --print sysroot)/lib/rustlib/wasm32-wasip2/lib ]] && return
   need_packages "to compile guests, as rustup's target wasm32-wasip2 is not installed" \
     rustc-web cargo-web rust-web-src wasi-libc lld
@@ -164,9 +166,10 @@ bench() {
       exec python3 -B "$root/tests/bench/bursts/run.py" "${@:2}"
       ;;
     handlers) exec "$root/tests/bench/handlers.sh" "${@:2}" ;;
+    pictures) exec "$root/tests/bench/pictures.sh" "${@:2}" ;;
     list | report) exec "$root/tests/bench/run.sh" "$@" ;;
-    *) die "usage: ./x bench [list | run ROW... | all | report | bursts ONRUSH | handlers ONRUSH | save-to-served ONRUSH]
-  [--quick] [--beside FILE]" ;;
+    *) die "usage: ./x bench [list | run ROW... | all | report | bursts ONRUSH | handlers ONRUSH | save-to-served ONRUSH |
+  pictures ONRUSH] [--quick] [--beside FILE]" ;;
   esac
 }
 

@@ -9,5 +9,11 @@ readonly root
 source "$root/scripts/lib/tools.sh"
 
 need_packages "to generate load and pin processes to cores" hey util-linux python3
-use_conda bench-js deno=2.8 esbuild=0.28
-PATH=$conda/bin:$PATH exec python3 -B "$root/tests/bench/bursts/handlers.py" "$@"
+script=handlers.py
+if [[ " $* " == *" --v8 "* ]]; then
+  need_packages "to run the sandbox and the proxy" bubblewrap nginx-light
+  script=engines.py
+fi
+use_conda bench-js esbuild=0.28
+use_venv deno "$root/tests/programs/deno.txt"
+PATH=$conda/bin:$venv/bin:$PATH:/usr/sbin exec python3 -B "$root/tests/bench/bursts/$script" "$@"

@@ -89,8 +89,13 @@ def start_deno(stack: ExitStack, source: Path, keys_url: str) -> Contender:
     main.write_text(SERVE.format(name=source.stem))
     bundle = main.with_suffix(".mjs")
     options = ["--bundle", "--format=esm", "--conditions=worker", "--log-level=error", f"--outfile={bundle}"]
-    subprocess.run(["esbuild", str(main), *options], check=True)
+    subprocess.run(["esbuild", str(main), *options, '--define:process.env.NODE_ENV="production"'], check=True)
+    return run_deno(stack, source, keys_url)
 
+
+def run_deno(stack: ExitStack, source: Path, keys_url: str) -> Contender:
+    """Runs the bundle that `start_deno` has written."""
+    bundle = source.with_name(f"serve-{source.stem}.mjs")
     command = ["taskset", "-c", str(SERVER_CORE), "deno", "run", "--allow-net=127.0.0.1", "--allow-env", str(bundle)]
     environment = os.environ | {"KEYS_URL": keys_url, "NO_COLOR": "1", "DENO_NO_UPDATE_CHECK": "1"}
     deno = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment))
@@ -211,7 +216,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--beside", type=Path, help="another build, which runs without `warm-up` and `fetch-cache`")
     parser.add_argument("--turns", type=int, default=5, help="default: 5")
     arguments = parser.parse_intermixed_args()
-    if unknown := [name for name in arguments.handlers if not (SOURCES / f"{name}.js").is_file()]:
+    if unknown := [name for name in arguments.handlers if name == "page" or not (SOURCES / f"{name}.js").is_file()]:
         parser.error(f"unknown handler {unknown[0]}: expected hello, validated, token, key or password")
     return arguments
 
