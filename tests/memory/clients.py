@@ -33,9 +33,10 @@ class Client:
         await asyncio.get_running_loop().sock_connect(opened, ("127.0.0.1", port))
         return cls(*await asyncio.open_connection(sock=opened, limit=4096 if is_slow else 1 << 20))
 
-    def send(self, target: str, body: bytes = b"", withheld: int = 0) -> None:
+    def send(self, target: str, body: bytes = b"", withheld: int = 0, coding: str = "identity") -> None:
         """`target` is the method and the path. The last `withheld` bytes of the body are never sent."""
         headers = f"host: localhost\r\ncontent-type: application/json\r\ncontent-length: {len(body)}"
+        headers += f"\r\naccept-encoding: {coding}"
         self.writer.write(f"{target} HTTP/1.1\r\n{headers}\r\n\r\n".encode() + body[: len(body) - withheld])
 
     async def read_head(self) -> Head:
@@ -59,9 +60,9 @@ class Client:
         self.send(target)
         return await self.read_head()
 
-    async def call(self, target: str, body: bytes = b"") -> Head:
+    async def call(self, target: str, body: bytes = b"", coding: str = "identity") -> Head:
         """Fails unless the request succeeds."""
-        self.send(target, body)
+        self.send(target, body, coding=coding)
         head = await self.read_head()
         content = await self.read_body(head)
         if not 200 <= head.status < 300:

@@ -32,6 +32,9 @@ class Limit:
 
 LIMITS = {
     "cache": Limit(256, partial(scenarios.cache_replies, size=MIB)),
+    "cache-large": Limit(256, partial(scenarios.cache_replies, size=8 * MIB)),
+    "cache-forms": Limit(256, scenarios.cache_compressed_forms),
+    "purges": Limit(16, scenarios.flood_purges, has_slow_clients=False),
     "cache-small": Limit(
         64, partial(scenarios.cache_replies, size=8 * KIB), 'tune.sharing.cache-bytes = "64MiB"', has_slow_clients=False
     ),

@@ -3,6 +3,8 @@
 import asyncio
 import hashlib
 import json
+from collections.abc import Awaitable
+from pathlib import Path
 
 from clients import Client, count_statuses, share_work
 from postgres_server import start_postgres
@@ -47,6 +49,45 @@ async def cache_replies(trial: Trial, offered: int, size: int) -> None:
     for number, status in ((count - 1, "hit"), (0, "miss")):
         head = await fast[0].call(f"GET /cached/{size}/{number}")
         require(status in head.headers["cache-status"], f"a {status} for reply {number}")
+
+
+async def cache_compressed_forms(trial: Trial, offered: int) -> None:
+    """The content is random, so each form is as large as its reply. Slow clients hold the forms."""
+    size = 4 * MIB
+    count = offered // (2 * size)
+    trial.deploy()
+    fast = await trial.connect(FAST_CLIENTS)
+    slow = await trial.connect(count if trial.is_slow else 0, is_slow=True)
+    await fast[0].call(f"GET /compressed/{size}/first")
+    await trial.start_measuring()
+
+    async def request(client: Client, number: int) -> None:
+        target = f"GET /compressed/{size}/{number}"
+        # Only a stored form has a length.
+        for _ in range(20):
+            if "content-length" in (await client.call(target, coding="zstd")).headers:
+                break
+        else:
+            require(trial.is_slow, f"a stored form of reply {number}")
+        if slow:
+            slow[number].send(target, coding="zstd")
+
+    await share_work(fast, count, request)
+
+
+async def flood_purges(trial: Trial, offered: int) -> None:
+    namespaces = [f"flood-{number}" for number in range(8)]
+    for namespace in namespaces:
+        trial.node.run("deploy", "site", "--assets", str(Path(__file__).parent / "project/origin"), "-n", namespace)
+    clients = await trial.connect(FAST_CLIENTS, "api")
+    body = json.dumps({"urls": [f"/{number}/{'x' * 200}" for number in range(100)]}).encode()
+    await clients[0].call(f"POST /v1/cache/purge?namespace={namespaces[0]}", body)
+    await trial.start_measuring()
+
+    def purge(api: Client, number: int) -> Awaitable[object]:
+        return api.call(f"POST /v1/cache/purge?namespace={namespaces[number % len(namespaces)]}", body)
+
+    await share_work(clients, offered // len(body), purge)
 
 
 async def deploy_site(api: Client, name: str, file_count: int, file_size: int) -> int:

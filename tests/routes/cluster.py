@@ -3,6 +3,7 @@
 import hashlib
 import re
 import socket
+import struct
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,8 @@ from node_process import wait_until as wait_until
 
 KEY = "key for tests"
 AUTH = f'{{ use = "auth", keys = ["sha256:{hashlib.sha256(KEY.encode()).hexdigest()}"] }}'
+# The size in the header of a protected picture.
+PROTECTED_PICTURE = b"IHDR" + struct.pack(">II", 77, 1)
 
 
 @dataclass(frozen=True, order=True)
@@ -55,6 +58,6 @@ class Node(NodeProcess):
         return Response(
             status=status,
             is_from_gateway=b"x-onrush-error-origin: platform" in head or status == 429,
-            is_protected=b"x-protected:" in head or b"PROTECTED" in body,
+            is_protected=b"x-protected:" in head or b"PROTECTED" in body or PROTECTED_PICTURE in body,
             cookies=re.findall(r"set-cookie: ([^;\r]+)", head.decode("latin-1")),
         )

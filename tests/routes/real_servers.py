@@ -1,8 +1,11 @@
 """Real servers behind the gateway: no request without a key or a ticket may reach a protected handler or file."""
 
 import shutil
+import struct
 import subprocess
+import zlib
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 from attacks import PROTECTED_PATHS
@@ -23,8 +26,9 @@ COMMANDS = {
     "php-files": 'php -S "127.0.0.1:$PORT" -t public',
     "static": 'python3 -m http.server --bind 127.0.0.1 --directory public "$PORT"',
 }
-# The gateway serves "assets" itself.
-SERVERS = [*COMMANDS, "assets"]
+# The gateway serves "assets" itself. "pictures" has the same files as pictures, and is asked for their variants.
+SERVERS = [*COMMANDS, "assets", "pictures"]
+PREFIXES = {"pictures": "/cdn-cgi/image/format=png,onerror=redirect"}
 
 # The waiting room admits only its first client.
 GUARDS = {"auth": AUTH, "waiting-room": "waiting-room new-users=1/h session=1h"}
@@ -59,7 +63,7 @@ ASSET_ROUTES = [("team", "/team.html", "", [GUARD]), ("board", "/board", "", [GU
 ASSET_REDIRECTS = "/alias /salaries.csv 200\n/mirror/* /:splat 200\n"
 ASSET_NAMES = ["/team", "/team/", "/team/index.html", "/board.html", "/board/", "/alias"]
 
-EXTRA_ROUTES = {"php-files": PHP_FILE_ROUTES, "assets": ASSET_ROUTES}
+EXTRA_ROUTES = {"php-files": PHP_FILE_ROUTES, "assets": ASSET_ROUTES, "pictures": ASSET_ROUTES}
 
 ORDINARY_PATHS = ["/", "/About/", "/a;jsessionid=1", "/a%2Fb", "/a//b", "/administrator", "/v1/x", "/files/a.txt"]
 
@@ -70,13 +74,26 @@ def write_files(directory: Path, files: dict[str, str]) -> None:
         (directory / name).write_text(content)
 
 
+def make_png(width: int) -> bytes:
+    """One row of black pixels."""
+    header = struct.pack(">II5B", width, 1, 8, 0, 0, 0, 0)
+    chunks = [b"IHDR" + header, b"IDAT" + zlib.compress(bytes(width + 1)), b"IEND"]
+    framed = (struct.pack(">I", len(chunk) - 4) + chunk + struct.pack(">I", zlib.crc32(chunk)) for chunk in chunks)
+    return b"\x89PNG\r\n\x1a\n" + b"".join(framed)
+
+
 def build_package(name: str, directory: Path) -> None:
     files = {"index.html": "public", "pub/a.txt": "public"}
     protected = ["admin/index.html", "admin/users", "salaries.csv", "export", "report", "u/7/secret"]
     files |= dict.fromkeys(protected, "PROTECTED")
-    if name == "assets":
-        pages = dict.fromkeys(["team.html", "board.html"], "PROTECTED")
-        write_files(directory, files | pages | {"404.html": "public", "_redirects": ASSET_REDIRECTS})
+    if name in ("assets", "pictures"):
+        files |= dict.fromkeys(["team.html", "board.html"], "PROTECTED")
+        # The deploy takes a file with this name for a credential.
+        rules = {"_redirects": ASSET_REDIRECTS, ".assetsignore": "!/u/7/secret\n"}
+        write_files(directory, files | rules | {"404.html": "public"})
+        if name == "pictures":
+            for path, content in files.items():
+                (directory / path).write_bytes(make_png(77 if content == "PROTECTED" else 1))
         return
     if name == "static":
         write_files(directory / "public", files)
@@ -97,12 +114,16 @@ def add_asset_names(requests: list[Request]) -> list[Request]:
     return requests + mirrored + names
 
 
-def wait_for_credentials(node: Node, host: str) -> tuple[str, ...]:
-    """The headers with which a request passes each guard."""
+def add_prefix(prefix: str, requests: list[Request]) -> list[Request]:
+    return [replace(request, target=prefix + request.target) for request in requests]
+
+
+def wait_for_credentials(node: Node, host: str, prefix: str) -> tuple[str, ...]:
+    """The headers with which a request passes each guard. Afterwards, the protected picture is cached."""
     headers = [f"x-api-key: {KEY}"]
 
     def is_admitted() -> bool:
-        response = node.send(host, Request("GET", "/admin/users", tuple(headers)))
+        response = node.send(host, Request("GET", f"{prefix}/admin/users", tuple(headers)))
         if response.cookies:
             headers[1:] = [f"cookie: {'; '.join(response.cookies)}"]
         return response.is_protected
@@ -114,15 +135,16 @@ def wait_for_credentials(node: Node, host: str) -> tuple[str, ...]:
 def check_server(node: Node, name: str, guard: str, requests: list[Request], package: Path) -> int:
     """Prints a row of the table, and returns the number of faults."""
     host = f"{name}.test"
-    if name == "assets":
-        node.run("deploy", name, "--assets", str(package))
-        requests = add_asset_names(requests)
+    prefix = PREFIXES.get(name, "")
+    if name in ("assets", "pictures"):
+        node.run("deploy", name, "--assets", str(package), *(["--pictures"] if name == "pictures" else []))
+        requests = add_prefix(prefix, add_asset_names(requests))
     else:
         node.run("deploy", name, "--process", str(package), "--http")
     for route, path, methods, filters in ROUTES + EXTRA_ROUTES.get(name, []):
         used = [GUARDS[guard] if text == GUARD else text for text in filters]
         node.set_route(f"{name}-{route}", name, host, path, methods, *used)
-    credentials = wait_for_credentials(node, host)
+    credentials = wait_for_credentials(node, host, prefix)
 
     with ThreadPoolExecutor(4) as pool:
         responses = list(pool.map(lambda request: node.send(host, request), requests))
@@ -130,9 +152,9 @@ def check_server(node: Node, name: str, guard: str, requests: list[Request], pac
     refused = sum(response.is_from_gateway and response.status < 500 for response in responses)
     # Overload or a crashed server would hide leaks.
     unanswered = sum(response.is_from_gateway and response.status >= 500 for response in responses)
-    ordinary = [Request("GET", path) for path in ORDINARY_PATHS]
+    ordinary = [Request("GET", path) for path in ORDINARY_PATHS if path != "/" or not prefix]
     ordinary += [Request("GET", path, credentials) for path in [*PROTECTED_PATHS, "/admin"]]
-    broken = [request for request in ordinary if node.send(host, request).is_from_gateway]
+    broken = [request for request in add_prefix(prefix, ordinary) if node.send(host, request).is_from_gateway]
     node.run("remove", name, "--with-routes")
 
     counts = f"{len(requests):>8} {refused:>8} {len(leaks):>8} {unanswered:>10} {len(broken):>16}"
