@@ -212,8 +212,7 @@ async fn start_identity_provider() -> (String, impl Fn(&Value) -> String) {
     // A key for tests only.
     let key = include_bytes!("../../crates/filters/src/filter/auth/keys/ec.pem");
     let key = jsonwebtoken::EncodingKey::from_ec_pem(key).unwrap();
-    let keys =
-        json!({ "keys": [jsonwebtoken::jwk::Jwk::from_encoding_key(&key, jsonwebtoken::Algorithm::ES256).unwrap()] });
+    let keys = json!({ "keys": [onrush_jwt::testing::public_jwk(&key).unwrap()] });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let discovery = json!({ "issuer": url, "jwks_uri": format!("{url}/keys") });
@@ -227,7 +226,7 @@ async fn start_identity_provider() -> (String, impl Fn(&Value) -> String) {
         }
     });
     let header = jsonwebtoken::Header::new(jsonwebtoken::Algorithm::ES256);
-    (url, move |claims: &Value| jsonwebtoken::encode(&header, claims, &key).unwrap())
+    (url, move |claims: &Value| onrush_jwt::testing::sign(&header, claims, &key).unwrap())
 }
 
 /// Follows the audit log.

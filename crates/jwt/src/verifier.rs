@@ -75,6 +75,7 @@ impl std::fmt::Debug for TokenVerifier {
 impl TokenVerifier {
     /// For tokens that are signed with one of these keys and meet these demands.
     pub fn new(keys: VerificationKeys, demands: &ClaimRequirements) -> Self {
+        crate::signatures::install();
         let with_demands = |VerificationKey { id, key, algorithms }| KeyValidation {
             key_id: id,
             key,

@@ -1,4 +1,4 @@
-use jsonwebtoken::{Algorithm, EncodingKey, Header, jwk::Jwk};
+use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -33,14 +33,14 @@ impl SigningKey {
     }
 
     fn public_jwk(&self) -> Value {
-        let mut jwk = serde_json::to_value(Jwk::from_encoding_key(&self.key, self.algorithm).unwrap()).unwrap();
+        let mut jwk = onrush_jwt::testing::public_jwk(&self.key).unwrap();
         jwk["kid"] = self.id.into();
         jwk
     }
 
     fn sign(&self, claims: &Value) -> String {
         let header = Header { kid: Some(self.id.to_owned()), ..Header::new(self.algorithm) };
-        jsonwebtoken::encode(&header, claims, &self.key).unwrap()
+        onrush_jwt::testing::sign(&header, claims, &self.key).unwrap()
     }
 }
 
@@ -132,7 +132,7 @@ async fn a_user_has_the_permissions_of_its_claims_and_a_refusal_names_the_wrong_
     // The public key as the secret of an HMAC, another key with a known id, and no signature.
     let public_key = EncodingKey::from_secret(include_bytes!("../../../filters/src/filter/auth/keys/ec.pub.pem"));
     let header = Header { kid: Some("first".to_owned()), ..Header::new(Algorithm::HS256) };
-    let confused = jsonwebtoken::encode(&header, &valid, &public_key).unwrap();
+    let confused = onrush_jwt::testing::sign(&header, &valid, &public_key).unwrap();
     for forged in [confused, SigningKey::rsa("first").sign(&valid), "eyJhbGciOiJub25lIn0.e30.".to_owned()] {
         assert_eq!(issuer.authenticate(&forged, 0).unwrap_err().code, Code::Unauthenticated);
     }

@@ -60,7 +60,7 @@ fn the_challenge_says_whether_the_token_was_invalid() {
 }
 
 fn token(algorithm: Algorithm, key: &EncodingKey, claims: &serde_json::Value) -> String {
-    let token = jsonwebtoken::encode(&Header::new(algorithm), claims, key).unwrap();
+    let token = onrush_jwt::testing::sign(&Header::new(algorithm), claims, key).unwrap();
     format!("Bearer {token}")
 }
 
@@ -165,8 +165,7 @@ fn settings_without_protection_are_refused() {
 fn a_key_of_a_jwk_set_is_found_by_its_id() {
     let secret = |byte: u8| vec![byte; 32];
     let jwk = |id: &str, byte: u8| {
-        let jwk = jsonwebtoken::jwk::Jwk::from_encoding_key(&EncodingKey::from_secret(&secret(byte)), Algorithm::HS256);
-        let mut jwk = serde_json::to_value(jwk.unwrap()).unwrap();
+        let mut jwk = onrush_jwt::testing::public_jwk(&EncodingKey::from_secret(&secret(byte))).unwrap();
         jwk["kid"] = id.into();
         jwk
     };
@@ -176,7 +175,7 @@ fn a_key_of_a_jwk_set_is_found_by_its_id() {
         let claims = json!({ "exp": now() + 60 });
         let signed = |kid: Option<&str>, byte| {
             let header = Header { kid: kid.map(str::to_owned), ..Header::new(Algorithm::HS256) };
-            let token = jsonwebtoken::encode(&header, &claims, &EncodingKey::from_secret(&secret(byte))).unwrap();
+            let token = onrush_jwt::testing::sign(&header, &claims, &EncodingKey::from_secret(&secret(byte))).unwrap();
             headers(&[("authorization", &format!("Bearer {token}"))])
         };
         assert!(auth.authenticate(&signed(Some("new"), 2)).is_ok());
