@@ -1,9 +1,9 @@
 //! A rolling upgrade under load. Two versions of onrush work together in one cluster, and nodes can be downgraded,
 //! until the cluster version is raised. Then nodes of the old version are refused.
 //!
-//! `./x chaos upgrade OLD_BINARY` uses the previous release as the old version. Otherwise it is this build, limited to
-//! the previous cluster version, which shows only that no newer format is used too early. That this build has all
-//! methods and fields of the previous one is checked by `crates/proto/tests/public_api.rs`.
+//! The old version is `ONRUSH_OLD_BINARY`, which `.ci/run` and `./x chaos upgrade` set to the previous release. Without
+//! it, it is this build, limited to the previous cluster version, which shows only that no newer format is used too
+//! early. `crates/proto/tests/public_api.rs` checks that this build has all methods and fields of the previous one.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -41,7 +41,7 @@ struct OnrushVersion {
 
 impl OnrushVersion {
     fn old() -> Self {
-        #[allow(clippy::disallowed_methods, reason = "set by `./x chaos upgrade`")]
+        #[allow(clippy::disallowed_methods, reason = "set by `.ci/run` and `./x chaos upgrade`")]
         match std::env::var_os("ONRUSH_OLD_BINARY") {
             Some(exe) => Self { exe: exe.into(), settings: ELECTION_SETTINGS.to_owned() },
             None => Self { exe: EXE.into(), settings: format!("{ELECTION_SETTINGS}highest-level = {OLD_LEVEL}\n") },
