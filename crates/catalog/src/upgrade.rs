@@ -59,7 +59,10 @@ impl Command {
 
 /// The first cluster version whose builds drop no field of this spec.
 const fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
-    let has_new_field = spec.process.scratch.is_some() || spec.pictures.is_some() || !spec.engine.is_snapshot();
+    let has_new_field = spec.process.scratch.is_some()
+        || spec.process.before_release.is_some()
+        || spec.pictures.is_some()
+        || !spec.engine.is_snapshot();
     if has_new_field { Feature::SafeDefaults.since() } else { ClusterVersion::FIRST }
 }
 

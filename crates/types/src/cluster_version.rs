@@ -31,13 +31,15 @@ impl ClusterVersion {
 pub enum Feature {
     /// Read-only packages, owners of namespaces, grants of streams, and the other defaults that prevent loss and leaks.
     SafeDefaults,
+    /// One-off commands in the sandbox of a program: `before-release` and `onrush run`.
+    Commands,
 }
 
 impl Feature {
     /// The first cluster version with the feature.
     pub const fn since(self) -> ClusterVersion {
         ClusterVersion(match self {
-            Self::SafeDefaults => 10,
+            Self::SafeDefaults | Self::Commands => 10,
         })
     }
 }

@@ -115,6 +115,10 @@ macro_rules! with_function_settings {
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             #[arg(long, value_name = "PATH", requires = "program")]
             scratch: Vec<String>,
+            /// A shell command that runs once in the sandbox of a new version, before that goes live.
+            #[serde(default, alias = "before-release", skip_serializing_if = "Option::is_none")]
+            #[arg(long, value_name = "COMMAND", requires = "program")]
+            before_release: Option<String>,
             /// Environment variables.
             #[serde(default)]
             #[arg(skip)]
@@ -255,6 +259,7 @@ impl FunctionSettings {
             init: self.init.unwrap_or(true),
             container: self.container,
             scratch: Some(self.scratch).filter(|paths| !paths.is_empty()),
+            before_release: self.before_release,
             managed: runtime.managed(),
             image: None,
             dependencies: None,

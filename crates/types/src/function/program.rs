@@ -58,6 +58,9 @@ pub struct ProcessSpec {
     /// versions from before that rule and of the Lambda API, which are not checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scratch: Option<Vec<String>>,
+    /// A shell command that runs once in the sandbox of a new version, before that goes live.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before_release: Option<String>,
     /// The interpreter that the platform provides.
     pub managed: Option<ManagedRuntime>,
     /// The root file system; none means the node's own programs and libraries.
@@ -114,6 +117,7 @@ impl Default for ProcessSpec {
             init: true,
             container: false,
             scratch: None,
+            before_release: None,
             managed: None,
             image: None,
             dependencies: None,
@@ -151,6 +155,7 @@ impl ProcessSpec {
             (!self.init, "init"),
             (self.container, "container"),
             (self.scratch.is_some(), "scratch"),
+            (self.before_release.is_some(), "before-release"),
             (self.managed.is_some(), "runtime"),
             (self.image.is_some(), "image"),
             (self.dependencies.is_some(), "dependencies"),
@@ -169,9 +174,9 @@ impl ProcessSpec {
         check(in_range, "instance-concurrency", "must be between 1 and 1000");
         check(self.warm <= 1_000, "warm", &format!("at most 1000, not {}", self.warm));
 
-        let is_command =
-            |text: &str| !text.trim().is_empty() && text.len() <= MAX_COMMAND_BYTES && !text.contains('\0');
-        check(self.command.as_deref().is_none_or(is_command), "command", "expected a shell command of up to 4KiB");
+        for (command, field) in [(&self.command, "command"), (&self.before_release, "before-release")] {
+            check(command.as_deref().is_none_or(is_command), field, "expected a shell command of up to 4KiB");
+        }
         let has_entry = self.command.is_some() != self.handler.is_some();
         let why =
             "needs either `command`, which starts a server, or `handler`, such as app.handler for Lambda's events";
@@ -222,6 +227,10 @@ impl ProcessSpec {
     }
 }
 
+fn is_command(text: &str) -> bool {
+    !text.trim().is_empty() && text.len() <= MAX_COMMAND_BYTES && !text.contains('\0')
+}
+
 /// Whether the text is short, not empty, and has only visible ASCII characters.
 fn is_word(text: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
@@ -262,6 +271,7 @@ mod tests {
         for (process, field) in [
             (server(|it| it.command = Some(" ".into())), "command"),
             (server(|it| it.ready = Some("healthz".into())), "ready"),
+            (server(|it| it.before_release = Some(String::new())), "before-release"),
             (server(|it| it.affinity = Some(Affinity::Header("a: b".into()))), "affinity"),
             (server(|it| it.port = Some(80)), "port"),
             (server(|it| it.user = Some("root".into())), "user"),
