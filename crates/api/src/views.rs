@@ -87,6 +87,9 @@ pub struct VersionView {
     /// The archive with the static files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub assets: Option<onrush_types::ArtifactRef>,
+    /// Size in bytes of the parts that this archive lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub asset_parts_size: Option<u64>,
     /// The settings.
     #[serde(flatten)]
     pub settings: FunctionSettings,
@@ -121,6 +124,7 @@ impl From<v1::FunctionVersion> for VersionView {
             image: spec.image.clone().and_then(|image| image_from_wire(image).ok()),
             dependencies: spec.dependencies.clone().and_then(|zip| artifact_from_wire(zip).ok()),
             assets: spec.assets.clone().and_then(|archive| artifact_from_wire(archive).ok()),
+            asset_parts_size: Some(version.asset_parts_size).filter(|size| *size > 0),
             settings: settings_from_wire(spec),
             release: Some(version.release).filter(|release| *release > 0),
         }

@@ -70,7 +70,7 @@ pub struct Inventory {
     pub is_stopping: bool,
 }
 
-/// Local copies of what a version needs beside `spec.artifact`, by digest.
+/// Local copies of what a worker needs beside `spec.artifact`, by digest.
 ///
 /// # Errors
 /// As [`ArtifactStore::open`].
@@ -80,7 +80,7 @@ pub async fn open_further_artifacts(
 ) -> Result<BTreeMap<Digest, PathBuf>, ArtifactError> {
     let mut files = BTreeMap::new();
     // One after the other, so that an image leaves concurrent pulls for other functions.
-    for artifact in spec.artifacts().skip(1).collect::<Vec<_>>() {
+    for artifact in spec.artifacts_without_asset_parts().skip(1).collect::<Vec<_>>() {
         files.insert(artifact.digest, store.open(artifact).await?);
     }
     Ok(files)

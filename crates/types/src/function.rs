@@ -135,6 +135,9 @@ pub struct FunctionSpec {
     /// An archive of static files, which gateways serve without a call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assets: Option<ArtifactRef>,
+    /// The further archives that `assets` lists. The node that takes a deploy reads them from there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub asset_parts: Vec<ArtifactRef>,
     /// Requests that a script handles before its snapshot, each a [`WarmUpRequest`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warm_up: Vec<String>,
@@ -185,6 +188,7 @@ impl FunctionSpec {
             channels: Vec::new(),
             databases: Vec::new(),
             assets: None,
+            asset_parts: Vec::new(),
             warm_up: Vec::new(),
             fetch_cache: false,
             pictures: None,
@@ -202,6 +206,11 @@ impl FunctionSpec {
 
     /// Everything in the artifact store that the version needs. An artifact may occur twice.
     pub fn artifacts(&self) -> impl Iterator<Item = ArtifactRef> {
+        self.artifacts_without_asset_parts().chain(self.asset_parts.iter().copied())
+    }
+
+    /// The first of [`Self::artifacts`]. Workers need no others.
+    pub fn artifacts_without_asset_parts(&self) -> impl Iterator<Item = ArtifactRef> {
         let of_image = self.process.image.iter().flat_map(|image| image.artifacts());
         let assets = self.assets.filter(|assets| *assets != self.artifact);
         std::iter::once(self.artifact).chain(self.process.dependencies).chain(of_image).chain(assets)

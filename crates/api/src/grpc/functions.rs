@@ -60,6 +60,7 @@ impl Functions for GrpcService {
             python_version: platform.python.version,
             c_library: platform.python.c_library,
             max_artifact_bytes: platform.max_artifact_bytes,
+            level: platform.level.0.into(),
         }))
     }
 

@@ -12,7 +12,7 @@ use std::{
 use futures::{StreamExt as _, stream};
 use onrush_catalog::{ArtifactError, ByteStream, Function};
 use onrush_runtime::PythonPlatform;
-use onrush_types::{ArtifactRef, Code, Digest, ManagedRuntime};
+use onrush_types::{ArtifactRef, ClusterVersion, Code, Digest, ManagedRuntime};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
 use super::acquire_permit;
@@ -40,6 +40,7 @@ pub(crate) struct Platform {
     pub(crate) runtime: Option<ManagedRuntime>,
     pub(crate) python: PythonPlatform,
     pub(crate) max_artifact_bytes: u64,
+    pub(crate) level: ClusterVersion,
 }
 
 impl Api {
@@ -109,6 +110,7 @@ impl Api {
             runtime: None,
             python: PythonPlatform::default(),
             max_artifact_bytes: self.config.max_artifact,
+            level: self.catalog(false).await?.level(),
         };
         if let Some(wanted) = parse::runtime(runtime)?.managed() {
             platform.runtime = Some(self.resolve_runtime(wanted).await?);

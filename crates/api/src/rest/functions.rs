@@ -83,6 +83,8 @@ struct Platform {
     c_library: Option<String>,
     /// Maximum size of a package or a layer.
     max_artifact_bytes: u64,
+    /// The cluster version, which decides the forms of artifacts that nodes accept.
+    level: u32,
 }
 
 /// Lists the functions of all namespaces, by name.
@@ -264,5 +266,6 @@ async fn describe_platform(
         python_version: known(platform.python.version),
         c_library: known(platform.python.c_library),
         max_artifact_bytes: platform.max_artifact_bytes,
+        level: platform.level.0.into(),
     }))
 }

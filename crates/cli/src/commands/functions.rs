@@ -46,7 +46,8 @@ fn version_row(version: VersionView) -> [String; 6] {
     let release = version.release.map(|release| release.to_string()).unwrap_or_default();
     let parts = version.image.iter().flat_map(|image| &image.layers).chain(&version.dependencies);
     let parts = parts.chain(version.assets.iter().filter(|_| version.runtime != "static"));
-    let size = output::format_bytes(parts.fold(version.size, |size, part| size.saturating_add(part.size)));
+    let sizes = parts.map(|part| part.size).chain(version.asset_parts_size);
+    let size = output::format_bytes(sizes.fold(version.size, u64::saturating_add));
     let age = output::format_age(version.created_ms);
     [version.version.to_string(), release, version.runtime, size, digest, age]
 }
@@ -85,7 +86,8 @@ fn settings(function: &FunctionView) -> Vec<(String, String)> {
         line("digest", &latest.digest),
     ];
     lines.extend(latest.image.as_ref().map(|image| line("image", &image.reference)));
-    lines.extend(latest.assets.map(|archive| line("assets", &output::format_bytes(archive.size))));
+    let asset_bytes = latest.assets.map(|archive| archive.size.saturating_add(latest.asset_parts_size.unwrap_or(0)));
+    lines.extend(asset_bytes.map(|bytes| line("assets", &output::format_bytes(bytes))));
     lines.extend(setting_lines(latest));
     lines.extend(
         function.cap.map(|cap| line("cap", &format!("{cap} concurrent calls (set through the AWS Lambda API)"))),

@@ -102,6 +102,7 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             fetch_cache: spec.fetch_cache,
             pictures: spec.pictures.clone().map(Into::into),
             assets: spec.assets.map(Into::into),
+            asset_parts: spec.asset_parts.iter().copied().map(Into::into).collect(),
             http: spec.process.http,
             instance_concurrency: spec.process.calls.unwrap_or(0),
             warm: spec.process.warm,
@@ -204,6 +205,7 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
             fetch_cache: wire.fetch_cache,
             pictures: wire.pictures.map(Into::into),
             assets: wire.assets.map(TryInto::try_into).transpose()?,
+            asset_parts: wire.asset_parts.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             idempotent: wire.idempotent,
             process: ProcessSpec {
                 http: wire.http,

@@ -156,7 +156,7 @@ fn changed_settings(old: &FunctionSpec, new: &FunctionSpec) -> String {
 
     let without_assets = |spec: &FunctionSpec| {
         let assets = spec.assets.as_ref().map(|assets| assets.digest);
-        spec.artifacts().filter(|artifact| Some(artifact.digest) != assets).collect::<Vec<_>>()
+        spec.artifacts_without_asset_parts().filter(|artifact| Some(artifact.digest) != assets).collect::<Vec<_>>()
     };
     let code = (without_assets(old) != without_assets(new)).then(|| "code".to_owned());
     let assets = (old.assets != new.assets).then(|| "assets".to_owned());
