@@ -4,7 +4,7 @@ mod arguments; // limits and permissions
 mod bundle; // reads the artifact
 mod files; // the modules, their import map and the library
 
-use std::{fs, sync::Arc};
+use std::sync::Arc;
 
 use onrush_process::{ProcessRuntime, ScriptProgram};
 use onrush_runtime::{Artifact, PrepareError, Prepared};
@@ -31,9 +31,9 @@ impl V8Engine {
         settings: String,
     ) -> Result<Arc<dyn Prepared>, PrepareError> {
         let processes = Arc::clone(&self.processes);
-        let path = artifact.path.clone();
+        let code = artifact.clone();
         let written = spawn_blocking(move || {
-            let bundle = Bundle::parse(fs::read(path).map_err(failed)?).map_err(PrepareError::Unfit)?;
+            let bundle = Bundle::parse(code.read_bundle(u64::MAX)?).map_err(PrepareError::Unfit)?;
             let folder = processes.create_folder().map_err(failed)?;
             let modules = files::write_program(folder.path(), &bundle, &settings).map_err(failed)?;
             Ok::<_, PrepareError>((folder, modules))

@@ -26,7 +26,7 @@ pub struct Artifact {
     pub function: FunctionName,
     /// The version's number.
     pub version: VersionNumber,
-    /// A local copy of the code, verified against `digest`.
+    /// A local copy of the code or of its index, verified against `digest`.
     pub path: PathBuf,
     /// The code's digest.
     pub digest: Digest,

@@ -3,12 +3,14 @@
 //!
 //! Knows: what a worker asks of a runtime, and what a runtime may expect of a worker.
 //! Does not know: how a function is executed, which node this is, who calls.
+mod code_parts; // large code, whose artifact is an index
 mod contract;
 #[cfg(feature = "test-util")]
 pub mod fake;
 mod line_writer; // a function's output, line by line
 
 pub use self::{
+    code_parts::CodePart,
     contract::{
         Artifact, CallPriority, CodePeers, CompiledFile, GuestLog, Inspection, Permit, PrepareError, Prepared,
         ProcessUsage, PythonPlatform, Runtime, Usage,

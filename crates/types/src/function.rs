@@ -2,6 +2,7 @@
 
 mod async_policy; // retries and destinations of asynchronous calls
 mod document; // its settings as users write them
+mod part_index;
 mod pictures; // what the picture service may do
 mod program; // what only programs have
 mod queue_limits; // rate and concurrency of asynchronous calls
@@ -17,6 +18,7 @@ use utoipa::ToSchema;
 pub use self::{
     async_policy::{AsyncPolicy, CallDestination},
     document::FunctionSettings,
+    part_index::PartIndex,
     pictures::Pictures,
     program::{Affinity, ImageRef, ProcessSpec},
     queue_limits::{FlowLimits, QueueLimits},

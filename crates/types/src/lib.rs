@@ -49,8 +49,8 @@ pub use self::{
     egress::EgressRule,
     function::{
         Affinity, ArtifactRef, AsyncPolicy, CallDestination, FlowLimits, FunctionSettings, FunctionSpec, ImageRef,
-        Language, Limits, ManagedRuntime, Pictures, ProcessSpec, QueueLimits, RuntimeKind, RuntimeName, ScriptEngine,
-        SpecProblem, WarmUpRequest,
+        Language, Limits, ManagedRuntime, PartIndex, Pictures, ProcessSpec, QueueLimits, RuntimeKind, RuntimeName,
+        ScriptEngine, SpecProblem, WarmUpRequest,
     },
     id::{ClusterId, InvocationId, NodeId, ReleaseNumber, RequestId, Revision, VersionNumber},
     isolation::IsolationLayer,

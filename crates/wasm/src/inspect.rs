@@ -51,6 +51,11 @@ pub(crate) fn read_artifact(path: &Path, max_bytes: u64) -> Result<Vec<u8>, Prep
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(failed)?;
     file.take(max_bytes.saturating_add(1)).read_to_end(&mut bytes).map_err(failed)?;
+    check_size(bytes, max_bytes)
+}
+
+/// Refuses code that is larger than `max_bytes`.
+pub(crate) fn check_size(bytes: Vec<u8>, max_bytes: u64) -> Result<Vec<u8>, PrepareError> {
     if bytes.len() as u64 > max_bytes {
         let max = max_bytes >> 20;
         return Err(PrepareError::Unfit(format!(

@@ -35,7 +35,7 @@ use crate::{
     code_cache::LoadedCode,
     engines::World,
     host::{Host, component_linker},
-    inspect::read_artifact,
+    inspect::check_size,
     instance::LinkedGuest,
 };
 
@@ -171,10 +171,12 @@ impl SnapshotRecipe {
         let base_image = Arc::clone(base_image);
         let limits = self.interpreter.snapshot_limits(self.artifact.spec.limits.memory);
         let settings = self.settings.clone();
-        let Artifact { path, log, .. } = self.artifact.clone();
+        let artifact = self.artifact.clone();
+        let log = Arc::clone(&artifact.log);
 
         run_in_background(move || {
-            let program = read_artifact(&path, limits.config.component_bytes)?;
+            let max_bytes = limits.config.component_bytes;
+            let program = check_size(artifact.read_bundle(max_bytes)?, max_bytes)?;
             let input = [settings.as_bytes(), b"\n", &program].concat();
             let snapshot = snapshot::load_program(&loaded.code, &base_image, &input, reserve, &limits)?;
             // A second snapshot would only repeat them.
