@@ -1,6 +1,6 @@
 // `Intl.Collator`, with the order of `localeCompare`.
 
-import { hasOrder, localeCompare } from "../runtime/collation.js";
+import { findOrder, hasOrder } from "../runtime/collation.js";
 import { resolveLocale, supportedLocalesOf } from "./locales.js";
 import { readChoice, toOptions } from "./options.js";
 
@@ -30,8 +30,7 @@ export class Collator {
 
   get compare() {
     const options = /** @type {Intl.CollatorOptions} */ (this.#options);
-    const [language] = this.#options.locale.split("-");
-    this.#compare ??= (left, right) => localeCompare.call(left, right, language, options);
+    this.#compare ??= findOrder(this.#options.locale.split("-")[0], options);
     return this.#compare;
   }
 

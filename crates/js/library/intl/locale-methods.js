@@ -4,7 +4,7 @@ import { fillPattern } from "./date-pattern.js";
 import { createPattern, PURPOSES } from "./date-time-format.js";
 import { resolveLocale } from "./locales.js";
 import { createNumberStyle } from "./number-format.js";
-import { numberToParts } from "./number-parts.js";
+import { createNumberWriter } from "./number-text.js";
 import { toOptions } from "./options.js";
 import { joinParts } from "./parts.js";
 
@@ -19,13 +19,13 @@ export function replaceLocaleMethods() {
     });
   }
 
-  const styleFor = rememberLast((locales, options) => {
+  const writerFor = rememberLast((locales, options) => {
     const given = toOptions(options);
-    return createNumberStyle(resolveLocale(locales, given), given);
+    return createNumberWriter(createNumberStyle(resolveLocale(locales, given), given));
   });
   for (const { prototype } of [Number, BigInt]) {
     replaceMethod(prototype, "toLocaleString", (number, locales, options) =>
-      joinParts(numberToParts(styleFor(locales, options), Reflect.apply(prototype.valueOf, number, []))),
+      writerFor(locales, options)(Reflect.apply(prototype.valueOf, number, [])),
     );
   }
 

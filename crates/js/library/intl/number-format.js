@@ -4,8 +4,8 @@ import { readDigitOptions } from "./digits.js";
 import { TEXT_WIDTHS } from "./layout.js";
 import { readTable, requireValue, resolveLocale } from "./locales.js";
 import { numberToParts } from "./number-parts.js";
+import { createNumberWriter } from "./number-text.js";
 import { readChoice, toOptions, withoutUndefined } from "./options.js";
-import { joinParts } from "./parts.js";
 
 /** @typedef {import("./locales.js").Locale} Locale */
 /** @typedef {import("./options.js").Options} Options */
@@ -30,7 +30,7 @@ export class NumberFormat {
   }
 
   get format() {
-    this.#format ??= (value) => joinParts(numberToParts(this.#style, value));
+    this.#format ??= createNumberWriter(this.#style);
     return this.#format;
   }
 

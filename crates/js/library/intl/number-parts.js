@@ -27,7 +27,7 @@ import { parsePattern } from "./parts.js";
  * @property {Record<string, string>} [namePatterns] By plural category.
  */
 
-const LOWEST_GROUP_DIGITS = 3;
+export const LOWEST_GROUP_DIGITS = 3;
 /** Larger exponents have the same plural category. */
 const MAX_EXPONENT = 18;
 const IS_SYMBOL = /[\p{S}\p{Z}]/u;
@@ -122,7 +122,7 @@ function clampMagnitude({ compactPatterns = [] }, magnitude) {
  * @param {boolean} isNegative
  * @param {boolean} isZero
  */
-function chooseSign(display, isNegative, isZero) {
+export function chooseSign(display, isNegative, isZero) {
   if (display === "never" || (isZero && (display === "exceptZero" || display === "negative"))) return UNSIGNED;
   if (isNegative) return MINUS;
   return display === "always" || display === "exceptZero" ? PLUS : UNSIGNED;

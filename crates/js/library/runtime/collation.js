@@ -6,6 +6,7 @@
 import { getCanonicalLocales, reportFallback } from "../intl/locales.js";
 
 /** @typedef {Intl.CollatorOptions} CollationOptions */
+/** @typedef {(left: unknown, right: unknown) => number} Comparison */
 
 /** @type {Record<string, string>} */
 const EXPANSIONS = { ß: "ss", æ: "ae", œ: "oe", ø: "o", ł: "l", đ: "d" };
@@ -27,9 +28,6 @@ const ALPHABETS = {
   sv: "y=ü,z å ä=æ ö=ø=ô",
 };
 
-/** @type {Map<string, (text: string) => string>} */
-const spellers = new Map();
-
 /** White space and punctuation sort before digits and letters, in this order. */
 const SIGNS = "\t\n _-,;:!?.'\"()[]{}@*/\\&#%`^+<=>|~$";
 
@@ -39,6 +37,18 @@ const NUMBER_DIGITS = 32;
 /** @type {Record<string, ((text: string) => string)[]>} */
 const FINER_LEVELS = { base: [], accent: [accentKey], case: [caseKey], variant: [accentKey, caseKey] };
 
+/** A sort compares each text many times, so the keys of this many texts are kept, up to this length. */
+const MAX_KEPT_KEYS = 16_384;
+const MAX_KEPT_LENGTH = 128;
+
+/** @type {Map<string, { compare: Comparison, keys: Map<string, string> }>} */
+const orders = new Map();
+let keptKeys = 0;
+
+let lastChoice = { tag: "en", language: "en" };
+
+const compareByDefault = findOrder("en");
+
 /**
  * @this {unknown}
  * @param {unknown} other
@@ -47,24 +57,8 @@ const FINER_LEVELS = { base: [], accent: [accentKey], case: [caseKey], variant: 
  * @returns {number}
  */
 export function localeCompare(other, locales, options) {
-  const left = `${this}`.normalize("NFKD");
-  const right = `${other}`.normalize("NFKD");
-  const finerLevels = FINER_LEVELS[options?.sensitivity ?? "variant"];
-  if (!finerLevels) throw new RangeError("invalid sensitivity: expected base, accent, case or variant");
-  if (options?.ignorePunctuation || options?.caseFirst === "upper") {
-    throw new RangeError("localeCompare cannot apply the options ignorePunctuation and caseFirst");
-  }
-
-  /** @param {string} text */
-  const pad = (text) => (options?.numeric ? text.replace(/\d+/g, (run) => run.padStart(NUMBER_DIGITS, "0")) : text);
-  const spell = locales === undefined || locales === "en" ? undefined : findSpeller(locales);
-  const firstLevel = spell ? (/** @type {string} */ text) => letterKey(spell(text)) : letterKey;
-  for (const keyOf of [firstLevel, ...finerLevels]) {
-    const leftKey = keyOf(pad(left));
-    const rightKey = keyOf(pad(right));
-    if (leftKey !== rightKey) return leftKey < rightKey ? -1 : 1;
-  }
-  return 0;
+  if (locales === undefined && options === undefined) return compareByDefault(this, other);
+  return findOrder(chooseLanguage(locales), options)(this, other);
 }
 
 /** @param {string} tag */
@@ -72,22 +66,97 @@ export function hasOrder(tag) {
   return LANGUAGES.includes(tag.split("-")[0]);
 }
 
-/**
- * A function that writes a language's own letters so that they sort in their places, if it has any.
- * @param {unknown} locales
- */
-function findSpeller(locales) {
+/** @param {unknown} locales */
+function chooseLanguage(locales = "en") {
+  if (locales === lastChoice.tag) return lastChoice.language;
   const requested = getCanonicalLocales(locales);
   const [language] = (requested.find(hasOrder) ?? "en").split("-");
   const [preferred = "default"] = requested;
   if (preferred !== "default" && !hasOrder(preferred)) reportFallback(preferred, language);
-
-  const alphabet = ALPHABETS[language];
-  if (alphabet && !spellers.has(language)) spellers.set(language, createSpeller(alphabet));
-  return spellers.get(language);
+  if (typeof locales === "string") lastChoice = { tag: locales, language };
+  return language;
 }
 
-/** @param {string} alphabet */
+/**
+ * @param {string} language
+ * @param {CollationOptions} [options]
+ * @returns {Comparison}
+ */
+export function findOrder(language, options) {
+  const sensitivity = options?.sensitivity ?? "variant";
+  if (options?.ignorePunctuation || options?.caseFirst === "upper") {
+    throw new RangeError("localeCompare cannot apply the options ignorePunctuation and caseFirst");
+  }
+  const isNumeric = Boolean(options?.numeric);
+  const name = `${language} ${sensitivity} ${isNumeric}`;
+  let order = orders.get(name);
+  if (!order) {
+    order = createOrder(language, sensitivity, isNumeric);
+    orders.set(name, order);
+  }
+  return order.compare;
+}
+
+/**
+ * @param {string} language
+ * @param {string} sensitivity
+ * @param {boolean} isNumeric
+ */
+function createOrder(language, sensitivity, isNumeric) {
+  const finerLevels = FINER_LEVELS[sensitivity];
+  if (!finerLevels) throw new RangeError("invalid sensitivity: expected base, accent, case or variant");
+  const alphabet = ALPHABETS[language];
+  const spell = alphabet && createSpeller(alphabet);
+  /** @type {Map<string, string>} */
+  const keys = new Map();
+
+  /** @param {string} text */
+  const prepare = (text) => (isNumeric ? text.normalize("NFKD").replace(/\d+/g, padNumber) : text.normalize("NFKD"));
+  /** @param {string} text */
+  const firstKey = (text) => keepKey(keys, text, letterKey(spell ? spell(prepare(text)) : prepare(text)));
+
+  /** @type {Comparison} */
+  const compare = (first, second) => {
+    const left = `${first}`;
+    const right = `${second}`;
+    if (left === right) return 0;
+    let leftKey = keys.get(left) ?? firstKey(left);
+    let rightKey = keys.get(right) ?? firstKey(right);
+    for (let level = 0; leftKey === rightKey; level += 1) {
+      if (level === finerLevels.length) return 0;
+      leftKey = finerLevels[level](prepare(left));
+      rightKey = finerLevels[level](prepare(right));
+    }
+    return leftKey < rightKey ? -1 : 1;
+  };
+  return { compare, keys };
+}
+
+/**
+ * @param {Map<string, string>} keys
+ * @param {string} text
+ * @param {string} key
+ */
+function keepKey(keys, text, key) {
+  if (key.length > MAX_KEPT_LENGTH || text.length > MAX_KEPT_LENGTH) return key;
+  if (keptKeys === MAX_KEPT_KEYS) {
+    for (const order of orders.values()) order.keys.clear();
+    keptKeys = 0;
+  }
+  keptKeys += 1;
+  keys.set(text, key);
+  return key;
+}
+
+/** @param {string} digits */
+function padNumber(digits) {
+  return digits.padStart(NUMBER_DIGITS, "0");
+}
+
+/**
+ * Returns a function that writes a language's own letters so that they sort in their places.
+ * @param {string} alphabet
+ */
 function createSpeller(alphabet) {
   /** @type {Record<string, string>} */
   const keys = {};

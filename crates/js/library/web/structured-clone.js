@@ -14,6 +14,7 @@ const OPAQUE = [Promise, Symbol, WeakMap, WeakSet, WeakRef, FinalizationRegistry
 /** @param {[value?: unknown, options?: unknown]} parameters */
 export function structuredClone(...parameters) {
   requireArguments(parameters.length, 1, "structuredClone");
+  if (parameters[1] === undefined) return clone(parameters[0], new Map());
   const { transfer = [] } = toDictionary(parameters[1], "the options");
   const buffers = toSequence(transfer, "transfer").map(toTransferable);
   if (new Set(buffers).size < buffers.length) throw refuse("an ArrayBuffer is listed twice in transfer");
@@ -44,8 +45,10 @@ function toTransferable(value) {
  * @returns {unknown}
  */
 function clone(value, copies) {
-  if (typeof value === "symbol" || typeof value === "function") throw refuse(`a ${typeof value} cannot be cloned`);
-  if (typeof value !== "object" || value === null) return value;
+  if (typeof value !== "object" || value === null) {
+    if (typeof value === "symbol" || typeof value === "function") throw refuse(`a ${typeof value} cannot be cloned`);
+    return value;
+  }
   const known = copies.get(value);
   if (known) return known;
 
@@ -147,8 +150,17 @@ function cloneContents(value, copy, copies) {
  * @param {Copies} copies
  */
 function cloneProperties(value, copy, copies) {
-  for (const key of Object.keys(value)) {
-    if (Object.hasOwn(value, key)) defineValue(copy, key, clone(Reflect.get(value, key), copies), true);
+  const source = /** @type {Record<string, unknown>} */ (value);
+  const target = /** @type {Record<string, unknown>} */ (copy);
+  const keys = Object.keys(source);
+  for (let index = 0; index < keys.length; index += 1) {
+    const key = keys[index];
+    if (!Object.hasOwn(source, key)) continue;
+    let item = source[key];
+    if (typeof item !== "string" && typeof item !== "number") item = clone(item, copies);
+    // An assignment is much faster, but would call an inherited setter.
+    if (key in target) defineValue(target, key, item, true);
+    else target[key] = item;
   }
 }
 

@@ -26,6 +26,12 @@ export default suite({
     }
   },
 
+  "the order holds for more texts than have their keys kept"() {
+    const texts = Array.from({ length: 17_000 }, (_, index) => `${index % 2 ? "a" : "A"}${100_000 + index}`);
+    equal(texts.findIndex((text, index) => index > 0 && texts[index - 1].localeCompare(text) !== -1), -1);
+    equal(["ä".localeCompare("z", "sv"), "ä".localeCompare("z"), "ä".localeCompare("z", "sv")], [1, -1, 1]);
+  },
+
   "numbers and sensitivity are options"() {
     equal(sort("a10 a9"), ["a10", "a9"]);
     equal(sort("a10 a9", { numeric: true }), ["a9", "a10"]);

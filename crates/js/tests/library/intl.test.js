@@ -15,6 +15,27 @@ export default suite({
     }
   },
 
+  "a number's text is that of its parts"() {
+    const sizes = [0, 1e-7, 4e-4, 5e-4, 0.5, 0.9996, 1.005, 2.5, 2.675, 999.9999, 1000, 12345.678, 1e15, 1e21];
+    for (let index = 1; index < 40; index += 1) sizes.push(1.7 ** index / 1000, (index ** 5 * 5) / 1000);
+    for (const locale of ["en", "de-CH", "es", "en-IN", "fr"]) {
+      for (const options of [
+        {},
+        { maximumFractionDigits: 0, signDisplay: "exceptZero" },
+        { minimumFractionDigits: 1, maximumFractionDigits: 2, useGrouping: false },
+        { minimumFractionDigits: 20, useGrouping: "min2" },
+        { style: "currency", currency: "CHF", currencySign: "accounting", useGrouping: "always" },
+        { style: "currency", currency: "JPY" },
+      ]) {
+        const formatter = new Intl.NumberFormat(locale, /** @type {Intl.NumberFormatOptions} */ (options));
+        for (const number of sizes.flatMap((size) => [size, -size])) {
+          const parts = formatter.formatToParts(number).map((part) => part.value);
+          equal(formatter.format(number), parts.join(""));
+        }
+      }
+    }
+  },
+
   "the methods work without arguments"() {
     const date = new Date(SUMMER);
     equal(date.toLocaleString(), "7/1/2024, 3:04:05 PM");
