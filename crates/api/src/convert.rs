@@ -44,6 +44,7 @@ fn version_to_wire(function: &Function, version: &FunctionVersion) -> v1::Functi
         revision: version.revision.0,
         created_ms: version.created_ms,
         spec: Some(spec_to_wire(&version.spec)),
+        code_parts_size: version.spec.code_parts.iter().map(|part| part.size).fold(0, u64::saturating_add),
         asset_parts_size: version.spec.asset_parts.iter().map(|part| part.size).fold(0, u64::saturating_add),
         release: function.release_of(version.number).unwrap_or_default().0,
     }

@@ -90,6 +90,9 @@ pub struct VersionView {
     /// Size in bytes of the parts that this archive lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub asset_parts_size: Option<u64>,
+    /// Size in bytes of the parts of the code, if `digest` names an index of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub code_parts_size: Option<u64>,
     /// The settings.
     #[serde(flatten)]
     pub settings: FunctionSettings,
@@ -125,6 +128,7 @@ impl From<v1::FunctionVersion> for VersionView {
             dependencies: spec.dependencies.clone().and_then(|zip| artifact_from_wire(zip).ok()),
             assets: spec.assets.clone().and_then(|archive| artifact_from_wire(archive).ok()),
             asset_parts_size: Some(version.asset_parts_size).filter(|size| *size > 0),
+            code_parts_size: Some(version.code_parts_size).filter(|size| *size > 0),
             settings: settings_from_wire(spec),
             release: Some(version.release).filter(|release| *release > 0),
         }

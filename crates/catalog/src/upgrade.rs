@@ -63,6 +63,7 @@ const fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
         || spec.process.before_release.is_some()
         || spec.pictures.is_some()
         || !spec.asset_parts.is_empty()
+        || !spec.code_parts.is_empty()
         || !spec.engine.is_snapshot();
     if has_new_field { Feature::SafeDefaults.since() } else { ClusterVersion::FIRST }
 }

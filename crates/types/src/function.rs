@@ -2,7 +2,7 @@
 
 mod async_policy; // retries and destinations of asynchronous calls
 mod document; // its settings as users write them
-mod part_index;
+mod part_index; // large code, in parts
 mod pictures; // what the picture service may do
 mod program; // what only programs have
 mod queue_limits; // rate and concurrency of asynchronous calls
@@ -107,6 +107,9 @@ pub struct FunctionSpec {
     /// The code: a component, JavaScript, a package, or the configuration of an image that contains the code. Without
     /// code, the same as `assets`.
     pub artifact: ArtifactRef,
+    /// The parts of the code, if `artifact` is a [`PartIndex`]. The node that takes a deploy reads them from there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub code_parts: Vec<ArtifactRef>,
     /// The resource limits.
     #[serde(default)]
     pub limits: Limits,
@@ -191,6 +194,7 @@ impl FunctionSpec {
             databases: Vec::new(),
             assets: None,
             asset_parts: Vec::new(),
+            code_parts: Vec::new(),
             warm_up: Vec::new(),
             fetch_cache: false,
             pictures: None,
@@ -215,7 +219,8 @@ impl FunctionSpec {
     pub fn artifacts_without_asset_parts(&self) -> impl Iterator<Item = ArtifactRef> {
         let of_image = self.process.image.iter().flat_map(|image| image.artifacts());
         let assets = self.assets.filter(|assets| *assets != self.artifact);
-        std::iter::once(self.artifact).chain(self.process.dependencies).chain(of_image).chain(assets)
+        let code = std::iter::once(self.artifact).chain(self.code_parts.iter().copied());
+        code.chain(self.process.dependencies).chain(of_image).chain(assets)
     }
 
     /// Whether its calls run in processes, which need the isolation of programs.

@@ -46,7 +46,7 @@ fn version_row(version: VersionView) -> [String; 6] {
     let release = version.release.map(|release| release.to_string()).unwrap_or_default();
     let parts = version.image.iter().flat_map(|image| &image.layers).chain(&version.dependencies);
     let parts = parts.chain(version.assets.iter().filter(|_| version.runtime != "static"));
-    let sizes = parts.map(|part| part.size).chain(version.asset_parts_size);
+    let sizes = parts.map(|part| part.size).chain(version.asset_parts_size).chain(version.code_parts_size);
     let size = output::format_bytes(sizes.fold(version.size, u64::saturating_add));
     let age = output::format_age(version.created_ms);
     [version.version.to_string(), release, version.runtime, size, digest, age]

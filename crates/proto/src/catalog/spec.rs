@@ -103,6 +103,7 @@ impl From<&FunctionSpec> for internal::FunctionSpec {
             pictures: spec.pictures.clone().map(Into::into),
             assets: spec.assets.map(Into::into),
             asset_parts: spec.asset_parts.iter().copied().map(Into::into).collect(),
+            code_parts: spec.code_parts.iter().copied().map(Into::into).collect(),
             http: spec.process.http,
             instance_concurrency: spec.process.calls.unwrap_or(0),
             warm: spec.process.warm,
@@ -206,6 +207,7 @@ impl TryFrom<internal::FunctionSpec> for FunctionSpec {
             pictures: wire.pictures.map(Into::into),
             assets: wire.assets.map(TryInto::try_into).transpose()?,
             asset_parts: wire.asset_parts.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            code_parts: wire.code_parts.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             idempotent: wire.idempotent,
             process: ProcessSpec {
                 http: wire.http,

@@ -288,6 +288,7 @@ impl FunctionSettings {
             databases: self.databases,
             assets: (runtime.kind() == RuntimeKind::Static).then_some(artifact),
             asset_parts: Vec::new(),
+            code_parts: Vec::new(),
             warm_up: self.warm_up,
             fetch_cache: self.fetch_cache,
             pictures: self.pictures,
