@@ -60,7 +60,12 @@ pub(crate) async fn send(
         }
     };
 
-    let lease = lease.running(ParentCall::new(request.headers(), deadline));
+    let mut parent = ParentCall::new(request.headers(), deadline);
+    if request.headers().contains_key(UPGRADE) {
+        // The connection outlives the deadline, and so do the queries and calls that its messages cause.
+        parent.deadline = None;
+    }
+    let lease = lease.running(parent);
     if let Ok(id) = HeaderValue::try_from(id.to_string()) {
         request.headers_mut().insert(INVOCATION_ID, id);
     }

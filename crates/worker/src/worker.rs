@@ -8,7 +8,7 @@ use std::{
 use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery};
 use onrush_invoke::{
     CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply,
-    WorkerTiming, box_future, to_micros_u32,
+    UPGRADE, WorkerTiming, box_future, to_micros_u32,
 };
 use onrush_runtime::{Prepared, Runtime};
 use onrush_seams::WallClock;
@@ -318,7 +318,7 @@ impl Worker {
             has_body: buffered_bytes != Some(0),
             deadline: call.deadline.instant(),
             timeout: limits.timeout,
-            is_streaming: limits.streaming,
+            is_streaming: limits.streaming || call.request.headers().contains_key(UPGRADE),
             attempt: call.attempt,
         }
     }

@@ -6,6 +6,7 @@
 use std::{
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
@@ -31,7 +32,7 @@ use super::{
     stream_limit, take_permit,
 };
 use crate::{
-    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers, reply_body::StreamLimit,
+    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers,
 };
 
 /// Maximum number of bytes that are read from the client at once.
@@ -57,8 +58,8 @@ impl UpgradeRequest {
     }
 }
 
-/// Calls the function, and connects the client with it if it accepts the upgrade. The function's timeout limits the
-/// whole connection; with `streaming`, only its idle time is limited.
+/// Calls the function, and connects the client with it if it accepts the upgrade. The connection outlives the
+/// function's timeout for as long as it is in use.
 pub(super) async fn call_with_upgrade(
     gateway: &Gateway,
     client: &ClientConnection,
@@ -86,9 +87,9 @@ pub(super) async fn call_with_upgrade(
     let outcome = deadline.bound(gateway.invoke.invoke(invocation)).await;
     let mut reply = time.check_outcome(outcome)?;
     log.set_node(&reply.node);
-    let limit = stream_limit(gateway, target.streaming, deadline);
     let permit = take_permit(&mut route);
     if reply.response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        let limit = stream_limit(gateway, target.streaming, deadline);
         let (head, body) = finish_reply(gateway, id, reply, false, route).await?;
         return Ok(CallReply { head, body: CallReplyBody::Http(body, limit), permit });
     }
@@ -98,7 +99,14 @@ pub(super) async fn call_with_upgrade(
     head.headers.insert(header::UPGRADE, upgrade.protocol);
     add_platform_headers(&mut head, id, &reply.node);
     let unauthorized = Box::pin(std::future::pending());
-    let connection = UpgradedConnection { client: upgrade.connection, to_function, from_function, limit, unauthorized };
+    let connection = UpgradedConnection {
+        client: upgrade.connection,
+        to_function,
+        from_function,
+        deadline: deadline.instant(),
+        idle_timeout: gateway.config.stream_idle_timeout,
+        unauthorized,
+    };
     Ok(CallReply { head, body: CallReplyBody::Upgraded(connection), permit })
 }
 
@@ -107,20 +115,22 @@ pub(super) struct UpgradedConnection {
     client: OnUpgrade,
     to_function: mpsc::Sender<Bytes>,
     from_function: Body,
-    limit: StreamLimit,
+    /// Until then, the connection may be idle for any time.
+    deadline: Instant,
+    idle_timeout: Duration,
     pub(super) unauthorized: Unauthorized,
 }
 
 impl UpgradedConnection {
-    /// Relays bytes in both directions until the function ends the connection, the limit passes, the client's
-    /// credentials end, or this node drains. Holds the permit and the log entry of the call for as long.
+    /// Relays bytes in both directions until the function ends the connection, it is idle for too long, the
+    /// client's credentials end, or this node drains. Holds the permit and the log entry of the call for as long.
     pub(super) async fn relay_bytes(
         self,
         drain: CancellationToken,
         _permit: Option<ConcurrencyPermit>,
         mut log: Box<CallLogEntry>,
     ) {
-        let Self { client, to_function, mut from_function, limit, unauthorized } = self;
+        let Self { client, to_function, mut from_function, deadline, idle_timeout, unauthorized } = self;
         let Ok(client) = client.await else { return };
         let (mut reader, mut writer) = tokio::io::split(TokioIo::new(client));
         let last_progress = Mutex::new(Instant::now());
@@ -150,7 +160,7 @@ impl UpgradedConnection {
         };
         let expiry = async {
             loop {
-                let expires_at = limit.expires_at(*last_progress.lock());
+                let expires_at = deadline.max(*last_progress.lock() + idle_timeout);
                 if Instant::now() >= expires_at {
                     return;
                 }

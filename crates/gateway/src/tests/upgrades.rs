@@ -72,3 +72,26 @@ async fn a_websocket_holds_its_permit_while_it_is_open() {
     let upgraded = gateway.call_records.wait_for("status", json!(101)).await;
     assert_eq!(upgraded.json["response_bytes"], 4, "the record covers the whole connection");
 }
+
+#[tokio::test]
+async fn a_websocket_outlives_the_timeout_until_it_is_idle() {
+    const TIMEOUT: Duration = Duration::from_millis(500);
+    let config = Config { stream_idle_timeout: Duration::from_secs(1), ..Config::default() };
+    let gateway = start_gateway(config, accept_upgrade).await;
+    let with_timeout = |spec: &mut FunctionSpec| {
+        http_server(spec);
+        spec.limits.timeout = TIMEOUT;
+    };
+    gateway.deploy("site", with_timeout).await;
+    let head = b"GET /function/site HTTP/1.1\r\nhost: h\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
+    let mut socket = gateway.send_raw(head).await;
+    assert!(read_until(&mut socket, "\r\n\r\n").await.starts_with("HTTP/1.1 101"));
+
+    let opened = tokio::time::Instant::now();
+    let mut pings = tokio::time::interval(TIMEOUT / 10);
+    while pings.tick().await < opened + TIMEOUT * 3 {
+        socket.write_all(b"ping").await.unwrap();
+        assert_eq!(read_until(&mut socket, "ping").await, "ping");
+    }
+    assert_eq!(read_to_close(&mut socket).await, "");
+}

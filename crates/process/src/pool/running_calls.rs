@@ -68,7 +68,9 @@ impl RunningCalls {
     pub(crate) fn attribute_request(&self) -> AttributedRequest<'_> {
         let mut table = self.table.lock();
         let calls = &mut table.calls;
-        let deadline = calls.iter().filter_map(|(_, running)| running.call.deadline).max();
+        // No deadline is the latest one.
+        let deadlines = calls.iter().map(|(_, running)| running.call.deadline);
+        let deadline = deadlines.max_by_key(|deadline| (deadline.is_none(), *deadline)).flatten();
         let is_unambiguous = calls.len() == 1;
         let earliest = calls.iter().filter_map(|(_, running)| running.call.started).map(CallStart::instant).min();
         let started = earliest.map(if is_unambiguous { CallStart::Exact } else { CallStart::Earliest });
@@ -145,5 +147,8 @@ mod tests {
         calls.add(late.clone());
         let started = Some(CallStart::Earliest(start + Duration::from_millis(1)));
         assert_eq!(calls.attribute_request().parent, ParentCall { trace: None, started, ..late });
+
+        calls.add(ParentCall { deadline: None, ..early });
+        assert_eq!(calls.attribute_request().parent.deadline, None);
     }
 }
