@@ -230,6 +230,16 @@ async fn a_server_that_never_gets_ready_is_refused_with_its_last_status() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_page_that_keeps_failing_is_refused_before_the_time_for_a_start_is_over() {
+    let Some(cluster) = start(1, "[tune.process]\ninit-timeout = \"10m\"\n").await else { return };
+    let server = SERVER.replace("200 if len(probes) > 3 else 503", "500");
+    let directory = write_project(&cluster, "broken", &[("server.py", server.as_bytes())]);
+    let deploy = ["deploy", "app", "--process", directory.to_str().unwrap(), "--ready", "/ready"];
+    let refused = cluster.onrush(0, &[&deploy[..], &["--command", "python3 server.py"]].concat()).await;
+    assert!(refused.stderr.contains("got 500 Internal Server Error, and did not succeed within 10s"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sessions_stay_in_their_process_through_every_gateway() {
     let Some(cluster) = start(3, "").await else { return };
     deploy_server(&cluster, &["--affinity-header", "Session", "--instance-concurrency", "1", "--warm", "2"])

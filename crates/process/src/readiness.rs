@@ -17,7 +17,10 @@ use onrush_invoke::Body;
 use onrush_types::Backoff;
 use parking_lot::Mutex;
 use rustix::process::Pid;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use crate::{
     confine::ProgramHandle,
@@ -40,8 +43,15 @@ const REPROBE_DELAY: Duration = Duration::from_millis(500);
 /// How long a package has to open `$PORT` before its other ports are searched.
 const SEARCH_DELAY: Duration = Duration::from_millis(250);
 
+/// How long the readiness path may keep failing in a trial start, unless the function has a `start-timeout`.
+const MAX_FAILING_TIME: Duration = Duration::from_secs(10);
+
 /// Maximum number of ports that are probed.
 const MAX_PORTS: usize = 64;
+
+pub(crate) const FAILING_PAGE_HINT: &str = "make that request succeed, or change or delete `ready`";
+
+const LONGER_WAIT_HINT: &str = "With `start-timeout`, the deploy waits longer";
 
 /// The readiness check of one process.
 pub(crate) struct ReadinessCheck<'a> {
@@ -60,7 +70,8 @@ pub(crate) struct ReadinessCheck<'a> {
 }
 
 impl ReadinessCheck<'_> {
-    pub(crate) async fn wait(&self) {
+    /// Fails if more waiting is pointless.
+    pub(crate) async fn wait(&self) -> Result<(), String> {
         let spec = &self.template.spec;
         let ports = self.template.ports();
         let has_responded = match ports.zip(self.program.pid()) {
@@ -82,10 +93,11 @@ impl ReadinessCheck<'_> {
             self.wait_until_open(upstream).await;
         }
         match &spec.process.ready {
-            Some(path) => self.wait_for_success(path).await,
+            Some(path) => self.wait_for_success(path).await?,
             None if self.is_trial && !has_responded => self.wait_for_response().await,
             None => {}
         }
+        Ok(())
     }
 
     /// Returns whether the port was chosen because of a response.
@@ -174,23 +186,34 @@ impl ReadinessCheck<'_> {
     }
 
     /// As in Kubernetes, a status below 400 is a success.
-    async fn wait_for_success(&self, path: &str) {
+    async fn wait_for_success(&self, path: &str) -> Result<(), String> {
         *self.missing.lock() = format!("it did not respond to GET {path} (`ready`)");
+        let may_give_up = self.is_trial && self.template.spec.process.start_timeout.is_none();
+        let mut failing_since = None;
         let mut delay = PROBE_BACKOFF.initial;
         while let Ok(request) = Request::get(path).header(HOST, "localhost").body(Body::empty()) {
             match self.server.send(request).await.map(|response| response.status()) {
-                Ok(status) if status < StatusCode::BAD_REQUEST => return,
+                Ok(status) if status < StatusCode::BAD_REQUEST => break,
                 Ok(status) => {
                     // Frameworks answer with 400 if they do not know the host.
                     let host = if status == StatusCode::BAD_REQUEST { " for the host localhost" } else { "" };
                     *self.missing.lock() = format!("GET {path} (`ready`) got {status}{host}, and did not succeed");
-                    self.has_failing_page.store(status <= StatusCode::INTERNAL_SERVER_ERROR, Ordering::Relaxed);
+                    let is_failing = status <= StatusCode::INTERNAL_SERVER_ERROR;
+                    self.has_failing_page.store(is_failing, Ordering::Relaxed);
+                    // Application servers answer with 404 until they have loaded the application.
+                    let is_final = is_failing && status != StatusCode::NOT_FOUND;
+                    failing_since = is_final.then(|| failing_since.unwrap_or_else(Instant::now));
                 }
-                Err(_) => {}
+                Err(_) => failing_since = None,
+            }
+            if may_give_up && failing_since.is_some_and(|since| since.elapsed() >= MAX_FAILING_TIME) {
+                let missing = self.missing.lock().clone();
+                return Err(format!("{missing} within {MAX_FAILING_TIME:?}; {FAILING_PAGE_HINT}. {LONGER_WAIT_HINT}"));
             }
             sleep(delay).await;
             delay = PROBE_BACKOFF.next_delay(delay);
         }
+        Ok(())
     }
 }
 

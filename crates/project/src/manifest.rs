@@ -361,6 +361,8 @@ impl ManifestFunction {
         let mut spec = self.spec(placeholder);
         let image = |_| Box::new(ImageRef { reference: String::new(), config: placeholder, layers: vec![placeholder] });
         spec.process.image = self.image.as_ref().map(image);
+        // Only the deploy reads the image, and checks it again if it turns out to use the Runtime API.
+        spec.process.http |= self.image.is_some() && !self.runtime_api;
         let problems: Vec<_> = spec.problems().iter().map(ToString::to_string).collect();
         if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
     }

@@ -10,17 +10,17 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use super::{PROCESS_ENDED, ProcessInstance};
 use crate::{
-    readiness::ReadinessCheck, scratch::lost_data, server_ports::open_ports, start_clock::StartClock, start_warnings,
+    readiness::{FAILING_PAGE_HINT, ReadinessCheck}, scratch::lost_data, server_ports::open_ports, start_clock::StartClock, start_warnings,
 };
 
 const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";
-
-const FAILING_PAGE_HINT: &str = "make that request succeed, or change or delete `ready`";
 
 const SLOW_START_HINT: &str = "if it only needs more time, raise `start-timeout` of the function";
 
 const ROOT_HINT: &str = "the image runs as user 1000 instead of root; if it needs root, as su, runuser, chroot and \
                          supervisord do, set `user = \"root\"`";
+
+const INIT_HINT: &str = "if it must be process 1, as s6-overlay must, set `init = false`";
 
 impl ProcessInstance {
     /// `output` has the tasks that copy the program's output to the log.
@@ -77,13 +77,15 @@ impl ProcessInstance {
             match &check {
                 None => self.session.wait_until_started().await,
                 Some(check) => tokio::select! {
-                    () = check.wait() => self.session.set_ready(),
+                    outcome = check.wait() => outcome.map(|()| self.session.set_ready())?,
                     () = self.session.wait_until_started() => {}
                 },
             }
+            Ok::<(), String>(())
         };
         let limit = self.template.start_timeout();
-        if clock.bound(limit, || self.read_tree(), ready).await.is_some() {
+        if let Some(outcome) = clock.bound(limit, || self.read_tree(), ready).await {
+            outcome?;
             let Some(why) = self.session.end_reason() else { return Ok(()) };
             self.template.options_tolerance.record_exit();
             return Err(self.explain_exit(&why));
@@ -147,9 +149,11 @@ impl ProcessInstance {
             return format!("{why}; a server must stay in the foreground");
         }
         let replaces_root = self.template.files.image.as_ref().is_some_and(|image| image.account.replaces_root);
-        if has_exited && replaces_root && spec.is_image() {
-            return format!("{why}; {ROOT_HINT}");
+        let mut parts = vec![why];
+        if has_exited && spec.is_image() {
+            parts.extend((spec.process.init && spec.process.http).then_some(INIT_HINT));
+            parts.extend(replaces_root.then_some(ROOT_HINT));
         }
-        why.to_owned()
+        parts.join("; ")
     }
 }

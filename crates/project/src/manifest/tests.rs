@@ -112,3 +112,10 @@ fn a_manifest_in_utf_16_is_read() {
     std::fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
     assert_eq!(Manifest::read(file.path(), None).unwrap().select(None).unwrap().len(), 1);
 }
+
+#[test]
+fn an_image_counts_as_a_server_unless_it_uses_the_runtime_api() {
+    let text = "[function.web]\nimage = 'Dockerfile'\ninit = false\n";
+    parse(text).unwrap();
+    assert!(parse(&format!("{text}runtime-api = true")).unwrap_err().contains("only for an image with an HTTP server"));
+}
