@@ -29,6 +29,13 @@ class RuntimeApi:
             self.connection.close()
             return self.exchange(path, body) if body is None else (http.client.HTTPMessage(), b"")
 
+    def fetch_call(self) -> tuple[http.client.HTTPMessage, bytes]:
+        """Has no headers if the node is stopping this process."""
+        try:
+            return self.send("invocation/next")
+        except (ConnectionError, http.client.HTTPException):
+            return http.client.HTTPMessage(), b""
+
     def exchange(self, path: str, body: bytes | None) -> tuple[http.client.HTTPMessage, bytes]:
         self.connection.request("GET" if body is None else "POST", "/2018-06-01/runtime/" + path, body)
         response = self.connection.getresponse()
@@ -121,7 +128,7 @@ def encode(result: object) -> bytes:
 def serve(handler: Callable[[Any, LambdaContext], Any]) -> None:
     api = RuntimeApi()
     while True:
-        headers, event = api.send("invocation/next")
+        headers, event = api.fetch_call()
         request_id = headers["lambda-runtime-aws-request-id"]
         if request_id is None:
             # The node is stopping this process.
