@@ -221,7 +221,7 @@ async fn a_static_site() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_function_in_typescript() {
     let home = tempfile::tempdir().unwrap();
-    run_command(home.path(), &[EXE, "new", "greeter", "--template", "typescript"]).await.unwrap();
+    run_command(home.path(), &[EXE, "new", "greeter"]).await.unwrap();
     let cluster = Cluster::start(EXE, 1).await;
     let manifest = home.path().join("greeter/onrush.toml").display().to_string();
     cluster.onrush(0, &["up", "-f", &manifest]).await.success();

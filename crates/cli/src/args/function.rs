@@ -14,7 +14,7 @@ use super::{ClientArgs, OutputArgs, parse_duration, parse_size};
 Examples:
   onrush new hello
   cd hello && onrush up
-  onrush new api --template typescript
+  onrush new api --template rust
   onrush new tiny --template rust-lean
   onrush new report --template python
   onrush new shop --template flask")]
@@ -23,7 +23,7 @@ pub(crate) struct NewArgs {
     pub(crate) name: String,
     /// JavaScript: typescript or hono. WebAssembly: rust, rust-wstd (async), rust-lean (cheaper calls, but no println!,
     /// std::env or files), python or c. Programs: flask, fastapi, node or go. Files alone: static
-    #[arg(long, default_value = "rust")]
+    #[arg(long, default_value = "typescript")]
     pub(crate) template: String,
     #[command(flatten)]
     pub(crate) output: OutputArgs,

@@ -139,7 +139,7 @@ fn print_addresses(ports: &[NodePorts], format: OutputFormat) -> Result<(), CliE
         Some(_) | None => String::new(),
     };
     output::print_line(format_args!(
-        "\nNext, in another terminal:\n  onrush cluster status{api}\n  onrush new hello --template typescript && cd \
+        "\nNext, in another terminal:\n  onrush cluster status{api}\n  onrush new hello && cd \
          hello && onrush up{api}\n  onrush invoke hello{api}\n\nPress Ctrl-C to stop all nodes."
     ))
 }

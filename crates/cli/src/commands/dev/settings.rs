@@ -62,10 +62,16 @@ impl DevSettings {
         let process_isolation = process_isolation.unwrap_or_else(|| in_file.unwrap_or("none").to_owned());
 
         let mut table: Table = DEFAULTS.parse().expect("the defaults are valid TOML");
+        let mut log = DEFAULT_FILTER.to_owned();
+        if config.is_none() {
+            // The default numbers of connections are for servers, and need more open files than many machines allow.
+            log += ",onrush_node::connection_budget=error";
+        }
         if process_isolation == "none" {
             // Each node would warn that programs are not isolated. `onrush dev` says it once.
-            table.insert("log".to_owned(), format!("{DEFAULT_FILTER},onrush_node::runtimes=error").into());
+            log += ",onrush_node::runtimes=error";
         }
+        table.insert("log".to_owned(), log.into());
         merge(&mut table, own);
         Ok(Self { table, process_isolation })
     }
@@ -148,7 +154,9 @@ mod tests {
             assert_eq!(level, isolation.unwrap_or("none"));
             let allowed = settings.tune.unwrap().wasm.egress.allow_networks;
             assert_eq!(allowed, ["127.0.0.0/8", "::1"].map(|network| network.parse::<IpNetwork>().unwrap()));
-            assert_eq!(settings.log.is_some(), isolation.is_none());
+            let log = settings.log.unwrap();
+            assert_eq!(log.contains("runtimes=error"), isolation.is_none());
+            assert!(log.contains("connection_budget=error"), "{log}");
         }
     }
 
