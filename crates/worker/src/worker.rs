@@ -7,8 +7,8 @@ use std::{
 
 use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery};
 use onrush_invoke::{
-    CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply,
-    UPGRADE, WorkerTiming, box_future, to_micros_u32,
+    CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply, UPGRADE,
+    WorkerTiming, box_future, to_micros_u32,
 };
 use onrush_runtime::{Prepared, Runtime};
 use onrush_seams::WallClock;

@@ -31,9 +31,7 @@ use super::{
     CallReply, CallReplyBody, CallTime, FunctionCall, add_platform_headers, credentials::Unauthorized, finish_reply,
     stream_limit, take_permit,
 };
-use crate::{
-    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers,
-};
+use crate::{call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers};
 
 /// Maximum number of bytes that are read from the client at once.
 const CHUNK_BYTES: usize = 16 << 10;

@@ -10,7 +10,11 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use super::{PROCESS_ENDED, ProcessInstance};
 use crate::{
-    readiness::{FAILING_PAGE_HINT, ReadinessCheck}, scratch::lost_data, server_ports::open_ports, start_clock::StartClock, start_warnings,
+    readiness::{FAILING_PAGE_HINT, ReadinessCheck},
+    scratch::lost_data,
+    server_ports::open_ports,
+    start_clock::StartClock,
+    start_warnings,
 };
 
 const HTTP_HINT: &str = "an HTTP server is deployed with `--http`, or with `http = true` in the manifest";

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use onrush_project::manifest::{Manifest, ManifestFunction};
 use onrush_proto::v1::Certificate;
-use onrush_types::{FunctionName, Label};
+use onrush_types::{FunctionName, Label, RuntimeKind};
 
 use super::{find_gateway_url, function_hosts::FunctionHosts, gateway_name};
 use crate::{client::ApiClient, error::CliError, output};
@@ -35,6 +35,9 @@ pub(super) async fn print_addresses(
         own_hosts: list_own_hosts(&url, namespace, list_unbound(manifest, only)).await,
         url,
     };
+    if let Some(note) = gateway.suggest_route(manifest, only) {
+        output::print_note(note);
+    }
     gateway.list_addresses(namespace, manifest, only).iter().try_for_each(output::print_line)
 }
 
@@ -63,6 +66,17 @@ fn list_unbound<'m>(manifest: &'m Manifest, only: Option<&str>) -> Vec<(&'m Labe
     };
     let selected = manifest.functions.iter().filter(|(name, _)| only.is_none_or(|only| name.as_str() == only));
     selected.filter(|(name, _)| !is_bound(name)).collect()
+}
+
+/// Whether a function is of a kind that usually has pages, and no other function has it as its back end.
+fn may_serve_pages(manifest: &Manifest, name: &Label, function: &ManifestFunction) -> bool {
+    let has_own_paths = function.assets.is_some()
+        || function.runtime().kind() == RuntimeKind::Js
+        || function.http
+        || function.command.is_some()
+        || (function.image.is_some() && !function.runtime_api);
+    let is_called_by = |other: &ManifestFunction| other.calls.iter().any(|called| called == name.as_str());
+    has_own_paths && !manifest.functions.iter().any(|(caller, other)| caller != name && is_called_by(other))
 }
 
 fn name_in(namespace: &Label, name: &Label) -> String {
@@ -94,6 +108,16 @@ impl GatewayAddress {
             lines.push(format!("{}{path}{state}", self.origin(host)));
         }
         lines
+    }
+
+    /// For the first function whose only address is below `/function/`.
+    fn suggest_route(&self, manifest: &Manifest, only: Option<&str>) -> Option<String> {
+        let mut unbound = list_unbound(manifest, only).into_iter().filter(|(name, _)| !self.own_hosts.contains(name));
+        let (name, _) = unbound.find(|(name, function)| may_serve_pages(manifest, name, function))?;
+        Some(format!(
+            "note: if {name} serves pages, links and redirects that start with `/` need a route with a host. In \
+             onrush.toml:\n  [[route]]\n  host = \"{name}.example.com\"\n  function = \"{name}\""
+        ))
     }
 
     fn describe_call(&self, namespace: &Label, function: &Label) -> String {
@@ -138,6 +162,21 @@ fn describe_certificate(certificate: &Certificate) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_without_a_host_gets_the_route_to_add() {
+        let suggest = |text: &str, own_hosts: Vec<Label>| {
+            let gateway = GatewayAddress { url: String::new(), certificates: Vec::new(), is_private: false, own_hosts };
+            gateway.suggest_route(&Manifest::parse(text, ".".into()).unwrap(), None)
+        };
+        let server = "[function.shop]\nruntime = 'python'\ncommand = 'serve'\n";
+        let note = suggest(server, Vec::new()).unwrap();
+        let (_, route) = note.split_once('\n').unwrap();
+        assert_eq!(suggest(&format!("{server}{route}"), Vec::new()), None);
+
+        assert_eq!(suggest(server, vec!["shop".parse().unwrap()]), None);
+        assert_eq!(suggest(&format!("{server}[function.a]\nsource = 'a.wasm'\ncalls = ['shop']"), Vec::new()), None);
+    }
 
     #[test]
     fn the_public_hosts_come_last_with_their_certificates() {
