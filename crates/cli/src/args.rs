@@ -86,7 +86,7 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
 #[command(after_help = "\
 First steps:
   onrush dev                              start a cluster on this machine
-  onrush new hello --template typescript  create a project
+  onrush new hello                        create a project
   cd hello && onrush up                   deploy it
   onrush invoke hello                     call it
 

@@ -214,6 +214,22 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_build_has_the_dependencies_and_variables_of_its_function() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("public", 1);
+    let keys = "environment = { OUTPUT = 'built', PATH = '/absent' }\nbuild = 'python app.py > $OUTPUT'\nhandler";
+    shop.replace("onrush.toml", "handler", keys);
+    for (requirement, is_installed, expected) in
+        [("helper", true, "helper=1"), ("helper", false, "helper=1"), ("linter", true, "linter=1")]
+    {
+        shop.write("requirements.txt", requirement);
+        let output = shop.run(Tools::OnlyPip, &[EXE, "build"]).await;
+        assert_eq!((output.code, output.stderr.contains("installing")), (0, is_installed), "{output:?}");
+        assert_eq!(fs::read_to_string(shop.project.join("built")).unwrap().trim(), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_project_of_uv_gets_its_sources_and_its_lock() {
     let Some(shop) = Fixture::start().await else { return };
     shop.publish_all("public", 1);

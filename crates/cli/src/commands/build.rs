@@ -1,18 +1,25 @@
 //! `build`: runs the manifest's build commands.
 
 use std::{
+    env,
     path::Path,
     process::{Command, Stdio},
 };
 
-use onrush_project::manifest::{Manifest, ManifestFunction};
-use onrush_types::{Code, Label, RuntimeKind};
+use onrush_project::{
+    manifest::{Manifest, ManifestFunction},
+    package::python::BuildEnvironment,
+};
+use onrush_types::{Code, Label, Language, RuntimeKind};
 
 use crate::{
     args::{BuildArgs, OutputFormat},
     error::CliError,
     output,
 };
+
+const PYTHON_HINT: &str = "a build has the function's dependencies and `environment`, but no secrets. If it needs one \
+                           only to load settings, give it a placeholder: build = \"SECRET_KEY=build python ...\"";
 
 pub(super) fn run(context: &super::CommandContext, args: &BuildArgs) -> Result<(), CliError> {
     let manifest = context.read_manifest(args.file.as_deref())?;
@@ -70,6 +77,32 @@ fn find_missing_module(directory: &Path, command: &str) -> Option<String> {
     })
 }
 
+/// Gives the build of a function in Python its dependencies, which last as long as the result, and its variables.
+fn add_python_environment(
+    shell: &mut Command,
+    manifest: &Manifest,
+    name: &Label,
+    function: &ManifestFunction,
+) -> Result<Option<BuildEnvironment>, CliError> {
+    let source = manifest.directory.join(&function.source);
+    let runtime = function.runtime().managed().filter(|runtime| runtime.language == Language::Python);
+    let Some(runtime) = runtime.filter(|_| source.is_dir()) else { return Ok(None) };
+    // Variables such as PATH and HOME must stay those of this machine.
+    shell.envs(function.environment.iter().filter(|(variable, _)| env::var_os(variable).is_none()));
+
+    match BuildEnvironment::prepare(&source, runtime.version, &output::print_note) {
+        Ok(environment) => {
+            shell.env("PATH", environment.search_path()?);
+            Ok(Some(environment))
+        }
+        // The build may not need them, or may write the list of dependencies itself.
+        Err(error) => {
+            output::print_note(format_args!("warning: {name}: the build runs without the dependencies: {error}"));
+            Ok(None)
+        }
+    }
+}
+
 /// Builds one function. The output of the build goes to standard error, because standard output is for the result.
 pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &ManifestFunction) -> Result<(), CliError> {
     let Some(command) = &function.build else {
@@ -84,7 +117,9 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
         return Ok(());
     };
     output::print_note(format_args!("{name}: {command}"));
-    let status = Command::new("sh")
+    let mut shell = Command::new("sh");
+    let python = add_python_environment(&mut shell, manifest, name, function)?;
+    let status = shell
         .args(["-c", command])
         .current_dir(&manifest.directory)
         .stdin(Stdio::null())
@@ -92,7 +127,10 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
         .status()
         .map_err(|error| CliError::internal(format!("{name}: cannot run sh: {error}")))?;
     if !status.success() {
-        let hint = explain_failure(&manifest.directory, command, status.code());
+        let hint = match python {
+            Some(_) => Some(PYTHON_HINT.to_owned()),
+            None => explain_failure(&manifest.directory, command, status.code()),
+        };
         let hint = hint.map(|hint| format!("\n{hint}")).unwrap_or_default();
         let why = format!("{name}: the build command failed ({status}): {command}{hint}");
         return Err(CliError::new(Code::BadRequest, why));

@@ -1,5 +1,6 @@
 //! Installs the dependencies of a Python project for the nodes' platform, as a zip of their own.
 
+mod build_environment; // the dependencies for a build on this machine
 mod c_library; // which wheels fit the nodes
 mod cache; // finished zips, by the content of their inputs
 mod distributions; // checks what was installed
@@ -20,7 +21,7 @@ use std::{fs, path::Path};
 
 pub(crate) use self::requirement::Requirement;
 use self::{c_library::CLibrary, cache::CacheEntry, plan::InstallPlan};
-pub use self::{project::PythonProject, version::VersionPin};
+pub use self::{build_environment::BuildEnvironment, project::PythonProject, version::VersionPin};
 use super::{create_zip, entries::PackageEntries, inspection};
 use crate::{Note, ProjectError, Report, ScratchDirectory, artifact::LocalArtifact, join_names};
 

@@ -56,6 +56,11 @@ impl CacheEntry {
         Some(Self(find_user_folder("XDG_CACHE_HOME", ".cache")?.join(name)))
     }
 
+    /// A file name that differs if any input differs.
+    pub(super) fn key(&self) -> String {
+        self.0.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// None if the file is missing or damaged.
     pub(super) fn read(&self) -> Option<Vec<u8>> {
         let mut zip = fs::read(&self.0).ok()?;
