@@ -7,7 +7,7 @@ mod go; // servers in Go
 mod node; // servers and Lambda handlers in Node.js
 mod node_build; // builds of frameworks for Node.js
 mod php; // PHP without dependencies
-mod procfile; // the `web` command
+mod procfile; // the commands `web` and `release`
 mod project; // what a manifest has to say
 mod python; // WSGI and ASGI applications, other servers, and Lambda handlers
 mod recognize; // the order in which the kinds are tried
@@ -124,6 +124,8 @@ fn write_ignore_rules(directory: &Path, project: &Project) -> io::Result<Option<
     let ignored = read_text(&directory.join(".gitignore"));
     let is_ignored = |folder: &&&str| ignored.lines().any(|line| line.trim().trim_matches(['/', '*']) == **folder);
     rules.extend(project.build_outputs.iter().filter(is_ignored).map(|folder| format!("!/{folder}/")));
+    // Also its content, because Git often ignores folders such as `dist` and `lib` at any depth.
+    rules.extend(project.collected_folder.iter().flat_map(|folder| [format!("!/{folder}/"), format!("!/{folder}/**")]));
     // It has the database that Astro uses for development.
     rules.extend((project.framework == Some(Framework::Astro)).then(|| "/.astro/".to_owned()));
     rules.extend(project.serves_directory.then(|| "/onrush.toml".to_owned()));
@@ -138,5 +140,7 @@ fn write_ignore_rules(directory: &Path, project: &Project) -> io::Result<Option<
 
 #[cfg(test)]
 mod framework_tests;
+#[cfg(test)]
+mod python_tests;
 #[cfg(test)]
 mod tests;

@@ -2,9 +2,13 @@
 
 use std::{fs, path::Path};
 
-use onrush_tests::{Cluster, process::Output, skip};
+use onrush_tests::{
+    Cluster,
+    process::{self, Output},
+    skip,
+};
 
-use super::{start, write_project};
+use super::{EXE, start, write_project};
 
 const SETTINGS: &str = "[tune.gateway]\nfunction-hosts = true";
 
@@ -21,6 +25,13 @@ const DJANGO: [(&str, &str); 3] = [
          os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\napplication = get_wsgi_application()",
     ),
 ];
+
+const MANAGE: &str = "import os\nfrom django.core import management\n\
+                      os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\n\
+                      management.execute_from_command_line()";
+
+const STATIC_SETTINGS: &str =
+    "INSTALLED_APPS = ['django.contrib.staticfiles']\nSTATIC_URL = '/static/'\nSTATICFILES_DIRS = ['styles']";
 
 /// Refuses each request whose host does not start with `PREFIX`.
 const WSGI: &str = "def app(request, respond):\n    \
@@ -50,6 +61,32 @@ async fn django_is_served_at_its_own_hosts_and_at_the_printed_one() {
         let response = cluster.http.get(format!("{gateway}{path}")).header("host", host).send().await.unwrap();
         assert_eq!(response.status(), status, "{host}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_static_files_of_django_are_collected_and_served() {
+    if !Path::new("/usr/lib/python3/dist-packages/django").is_dir() {
+        return skip::missing_tool("python3-django is not installed");
+    }
+    let Some(cluster) = start(1, SETTINGS).await else { return };
+    let directory = write_project(&cluster, "shop", &[("manage.py", MANAGE.as_bytes())]);
+    for folder in ["shop", "styles"] {
+        fs::create_dir(directory.join(folder)).unwrap();
+    }
+    for (name, text) in DJANGO {
+        let more = if name == "settings.py" { STATIC_SETTINGS } else { "" };
+        fs::write(directory.join("shop").join(name), format!("{text}\n{more}")).unwrap();
+    }
+    fs::write(directory.join("styles/site.css"), "body {}").unwrap();
+    let script = format!(
+        "cd \"$1\" && export PATH=/usr/bin:/bin && \"$0\" init && \"$0\" up --api {}",
+        cluster.members[0].api()
+    );
+    process::run(Path::new("sh"), &["-c", &script, EXE, directory.to_str().unwrap()]).await.success();
+
+    let request = cluster.http.get(format!("{}/static/site.css", cluster.members[0].gateway()));
+    let response = request.header("host", "shop.localhost").send().await.unwrap();
+    assert_eq!(response.text().await.unwrap(), "body {}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,8 @@ pub(super) struct Project {
     pub(super) new_file: Option<NewFile>,
     /// Folders that the build may write, and that the package needs although Git ignores them.
     pub(super) build_outputs: &'static [&'static str],
+    /// The folder in which the build collects static files, all of which the package needs.
+    pub(super) collected_folder: Option<String>,
     /// The framework whose server runs on Node.js.
     pub(super) framework: Option<Framework>,
     /// Whether the server publishes the files of the project's directory, so that the manifest must stay out.
@@ -42,6 +44,7 @@ impl Project {
             notes: Vec::new(),
             new_file: None,
             build_outputs: &[],
+            collected_folder: None,
             framework: None,
             serves_directory: false,
             is_complete: true,

@@ -1,14 +1,16 @@
 //! Recognises Python projects, and chooses their server.
 
 mod application; // the object that a server loads
+mod django; // what Django needs beside its server
 pub(super) mod django_settings; // the hosts that Django accepts, and its folder of static files
 mod expression; // names, strings, lists and calls
+mod flask_env; // the application that `.flaskenv` names
 mod home_page; // whether `/` can tell that an application works
 mod modules; // source files
 mod outline; // the statements of a file, from a parser
 pub(super) mod requirements_folder; // lists in `requirements/`
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use self::{
     application::{Application, Interface},
@@ -21,10 +23,7 @@ use crate::{
     package::python::{PythonProject, Requirement},
 };
 
-const DJANGO_NOTE: &str = "Gunicorn serves static files only with WhiteNoise or similar; the package is read-only, so \
-                           use a database server instead of SQLite; and a new database needs `manage.py migrate`";
-
-const HOSTS_NOTE: &str = "ALLOWED_HOSTS must admit \".localhost\" and the host of your route";
+const FLASK_ENV_NOTE: &str = "the application that FLASK_APP names in .flaskenv was not found; check `command`";
 
 const RUNTIME_FILE_NOTE: &str = "runtime.txt is not read; for its version of Python, set `runtime`, such as python3.12";
 
@@ -39,12 +38,15 @@ const DEVELOPMENT_NOTE: &str = "this is a server for development; for production
 
 /// The modules and requirements of a directory.
 pub(super) struct PythonSources {
+    directory: PathBuf,
     /// The likeliest first.
     modules: Vec<PythonModule>,
     requirements: Vec<Requirement>,
     has_dependency_list: bool,
     /// An INI file that configures an application and Waitress.
     paste_file: Option<&'static str>,
+    /// `FLASK_APP` of `.flaskenv`.
+    flask_choice: Option<String>,
     runtime: String,
     /// Whether only Heroku's `runtime.txt` names a version.
     has_unread_version: bool,
@@ -55,7 +57,9 @@ impl PythonSources {
         let files = PythonProject::read(directory)?;
         let pinned = files.pinned_version()?.and_then(|pin| pin.minor);
         Ok(Self {
+            directory: directory.to_owned(),
             modules: read_modules(directory),
+            flask_choice: flask_env::read_choice(directory),
             requirements: files.list_dependencies()?.into_iter().filter(Requirement::may_apply_on_linux).collect(),
             has_dependency_list: files.has_dependency_list()?,
             paste_file: ["production.ini", "development.ini"].into_iter().find(|name| {
@@ -118,7 +122,9 @@ impl PythonSources {
             Interface::Asgi => self.choose_asgi_server(application),
         };
         let command = application.module.with_import_path(command);
-        let project = self.serve(application.kind, &command);
+        let is_choice_unused = self.flask_choice.is_some() && self.find_chosen_application().is_none();
+        let project =
+            self.serve(application.kind, &command).with_note(is_choice_unused.then(|| FLASK_ENV_NOTE.to_owned()));
         self.add_checks(project.with_note(note), application, &command)
     }
 
@@ -143,7 +149,14 @@ impl PythonSources {
         Some(self.serve("a server in Python", &format!("python3 {}", script.path)).with_note(note))
     }
 
+    fn find_chosen_application(&self) -> Option<Application<'_>> {
+        flask_env::find_application(self.flask_choice.as_deref()?, &self.modules)
+    }
+
     fn find_application(&self) -> Option<Application<'_>> {
+        if let Some(chosen) = self.find_chosen_application() {
+            return Some(chosen);
+        }
         // Django has both, and its WSGI application needs no further package.
         let prefers_asgi = self.find_asgi_server().is_some() && !self.lists("gunicorn");
         let found = self.modules.iter().filter_map(Application::find).min_by_key(|application| {
@@ -169,7 +182,7 @@ impl PythonSources {
     fn add_checks(&self, mut project: Project, application: &Application<'_>, command: &str) -> Project {
         let mut has_page = home_page::exists(application, &self.modules);
         if application.kind == "Django" {
-            project = self.add_django_hosts(project, application, command).with_note(DJANGO_NOTE.to_owned());
+            project = self.add_django_settings(project, application.module, command);
             has_page &= project.new_file.is_some() || !django_settings::refuses_localhost(&self.modules);
         }
         if has_page {
@@ -177,15 +190,6 @@ impl PythonSources {
         } else {
             project.with_note(UNCHECKED_NOTE.to_owned())
         }
-    }
-
-    fn add_django_hosts(&self, project: Project, application: &Application<'_>, command: &str) -> Project {
-        let Some(file) = django_settings::extend(application.module, command, &self.modules) else {
-            return project.with_note(HOSTS_NOTE.to_owned());
-        };
-        let note = format!("{} adds \".localhost\" to ALLOWED_HOSTS; add the host of your route there", file.path);
-        let variables = toml::Table::from_iter([(django_settings::VARIABLE.into(), django_settings::MODULE.into())]);
-        Project { new_file: Some(file), ..project.with("environment", variables).with_note(note) }
     }
 
     /// A server that this command starts.
@@ -225,7 +229,8 @@ impl PythonSources {
             // Without `--preload`, Gunicorn listens before it imports, so a broken application would be deployed.
             return (format!("gunicorn '{name}:{call}' --bind 127.0.0.1:$PORT{threads} --preload"), None);
         }
-        if self.lists("waitress") {
+        // Waitress passes no arguments to a factory.
+        if self.lists("waitress") && !object.contains('(') {
             let flag = if *is_factory { " --call" } else { "" };
             return (format!("python3 -m waitress --listen 127.0.0.1:$PORT{flag} {name}:{object}"), None);
         }
@@ -234,9 +239,10 @@ impl PythonSources {
             "Django" if module.has_manage_script => {
                 format!("python3 {}manage.py runserver 127.0.0.1:$PORT --noreload", module.root)
             }
+            // `.flaskenv` often turns on the debugger, which runs code for its visitors.
             // Flask has `--app` only since version 2.2, and takes a directory with `__init__.py` for a package.
             "Flask" if self.modules.iter().all(|module| module.path != "__init__.py") => {
-                format!("env FLASK_APP='{name}:{call}' python3 -m flask run --port $PORT")
+                format!("env FLASK_APP='{name}:{call}' python3 -m flask run --port $PORT --no-debugger --no-reload")
             }
             _ => format!(
                 "python3 -c \"import importlib, wsgiref.simple_server as wsgi; wsgi.make_server('127.0.0.1', $PORT, \

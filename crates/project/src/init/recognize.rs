@@ -73,10 +73,14 @@ fn recognize_kind(directory: &Path) -> Result<Project, ProjectError> {
         let project = Project::new("a Dockerfile").with("image", &*name).with_memory();
         let text = read_text(&dockerfile);
         let is_for_lambda = ["/lambda/", "aws-lambda", "awslambdaric"].iter().any(|sign| text.contains(sign));
-        return Ok(if is_for_lambda { project } else { project.in_container() });
+        let project = if is_for_lambda { project } else { project.in_container() };
+        return Ok(match Procfile::read(directory) {
+            Some(procfile) => procfile.note_other_types(project),
+            None => project,
+        });
     }
     if let Some(procfile) = Procfile::read(directory) {
-        return Ok(recognize_procfile(directory, &procfile)?.with_note(procfile.note_others()));
+        return Ok(procfile.add_other_types(recognize_procfile(directory, &procfile)?));
     }
     if directory.join("go.mod").is_file() && !site::is_hugo(directory) {
         return Ok(go::recognize(directory, None));

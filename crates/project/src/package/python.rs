@@ -20,8 +20,8 @@ mod version; // version specifiers, and the version of Python
 use std::{fs, path::Path};
 
 pub(crate) use self::requirement::Requirement;
-use self::{c_library::CLibrary, cache::CacheEntry, plan::InstallPlan};
 pub use self::{build_environment::BuildEnvironment, project::PythonProject, version::VersionPin};
+use self::{c_library::CLibrary, cache::CacheEntry, plan::InstallPlan};
 use super::{create_zip, entries::PackageEntries, inspection};
 use crate::{Note, ProjectError, Report, ScratchDirectory, artifact::LocalArtifact, join_names};
 

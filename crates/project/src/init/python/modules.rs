@@ -57,7 +57,7 @@ impl PythonModule {
         let outline = Outline::parse(&read_text(&directory.join(&path)));
         let root = find_import_root(directory, &path, &outline).to_owned();
         let name = to_module_name(&path[root.len()..]);
-        let has_manage_script = directory.join(&root).join("manage.py").is_file();
+        let has_manage_script = has_django_script(&directory.join(&root), &outline);
         Self { path, root, name, outline, has_manage_script }
     }
 
@@ -122,8 +122,15 @@ fn to_module_name(path: &str) -> String {
     path.trim_end_matches(".py").trim_end_matches("/__init__").replace('/', ".")
 }
 
-/// The nearest folder above a file that has `manage.py`, or else the first with a module that the file imports by its
-/// name. Otherwise `src`, unless the file imports that as a package.
+/// Projects of other frameworks also have scripts named `manage.py`. `module` is a file below the folder.
+fn has_django_script(folder: &Path, module: &Outline) -> bool {
+    let script = folder.join("manage.py");
+    let is_server = module.mentions("get_wsgi_application") || module.mentions("get_asgi_application");
+    script.is_file() && (is_server || read_text(&script).to_ascii_lowercase().contains("django"))
+}
+
+/// The nearest folder above a file that has Django's `manage.py`, or else the first with a module that the file imports
+/// by its name. Otherwise `src`, unless the file imports that as a package.
 fn find_import_root<'p>(directory: &Path, path: &'p str, outline: &Outline) -> &'p str {
     let packages = outline.imports.iter().filter_map(|import| import.module.split('.').next());
     let imported: Vec<_> = packages.filter(|name| !name.is_empty()).collect();
@@ -135,6 +142,6 @@ fn find_import_root<'p>(directory: &Path, path: &'p str, outline: &Outline) -> &
     let mut roots = [""].into_iter().chain(path.match_indices('/').map(|(index, _)| &path[..=index]));
     let is_relative =
         outline.imports.iter().any(|import| import.module.starts_with('.')) && path.matches('/').count() == 1;
-    let django = roots.clone().rfind(|root| directory.join(root).join("manage.py").is_file());
+    let django = roots.clone().rfind(|root| has_django_script(&directory.join(root), outline));
     django.or_else(|| roots.find(is_root)).unwrap_or(if path.starts_with("src/") && !is_relative { "src/" } else { "" })
 }
