@@ -144,3 +144,38 @@ async fn a_failed_download_refuses_the_deploy_and_a_node_takes_the_engine_from_a
     assert!(own.is_file());
     assert_eq!(call(&cluster, "web").await, (200, "hello".to_owned()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_both_engines_a_stack_trace_names_its_request_and_the_route_counts_its_exception() {
+    let Some(_) = deno::find() else { return };
+    let cluster = Cluster::start_with(EXE, 1, UNCONFINED).await;
+    let source = "export default (request, env, context) => {
+          if (request.url.includes('hooks')) throw new TypeError('private');
+          if (request.url.includes('caught')) return console.error(new Error()) ?? new Response('', { status: 503 });
+          context.waitUntil(new Promise((resolve) => setTimeout(resolve, 5)).then(() => null.late));
+          return new Response('', { status: 201 });
+        }";
+    let file = cluster.root().join("web.js");
+    fs::write(&file, source).unwrap();
+
+    for engine in ["snapshot", "v8"] {
+        cluster.onrush(0, &["deploy", engine, "--js", file.to_str().unwrap(), "--engine", engine]).await.success();
+        let path = format!("/{engine}/{{*rest}}");
+        cluster.onrush(0, &["route", "set", engine, "--path", &path, "--function", engine]).await.success();
+        for (path, logged, status) in
+            [("hooks/hidden", "hooks/…", 502), ("caught?hidden", "caught", 503), ("late", "late", 201)]
+        {
+            assert_eq!(cluster.call(0, &format!("/{engine}/{path}")).await.unwrap().0, status);
+            let line = format!("in GET /{engine}/{logged}, status {status}");
+            let is_logged = async || {
+                let log = cluster.onrush(0, &["logs", engine]).await.success();
+                if log.contains(&line) && !log.contains("hidden") { Ok(()) } else { Err(log) }
+            };
+            wait::until("the request of the stack trace", TIMEOUT, is_logged).await;
+        }
+
+        let top = cluster.onrush(0, &["top", "--routes", engine]).await.success();
+        assert!(top.contains("502 function_failed TypeError at ") && top.contains("502 GET /"), "{top}");
+        assert!(!top.contains("hidden") && !top.contains("private"), "{top}");
+    }
+}

@@ -11,7 +11,7 @@ use onrush_runtime::{Artifact, CodePeers, CompiledFile, PrepareError, Prepared, 
 use onrush_types::{FunctionSpec, RuntimeKind, ScriptEngine};
 use onrush_wasm::{Interpreter, InterpreterSource, WasmRuntime};
 
-use crate::{
+use crate::{request_log::RequestLog, 
     deno::{Deno, DenoSource},
     settings::script_settings,
     v8::V8Engine,
@@ -71,7 +71,8 @@ impl Runtime for JsRuntime {
         }
     }
 
-    async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {
+    async fn prepare(&self, mut artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {
+        artifact.log = Arc::new(RequestLog(artifact.log));
         let settings = script_settings(&artifact.spec);
         match artifact.spec.engine {
             ScriptEngine::Snapshot => self.engine.prepare(artifact, settings).await,

@@ -6,7 +6,7 @@ import { findState } from "../web/fetch/request.js";
 import { resetRequestLimit } from "../web/fetch/request-limit.js";
 import { networkError } from "../web/fetch/transport.js";
 import { cacheControl } from "./cache-purge.js";
-import { isResponse, receiveRequest, sendResponse } from "./exchange.js";
+import { isResponse, receiveRequest, recordStatus, sendResponse } from "./exchange.js";
 import {
   adaptToWorker,
   describeUncaught,
@@ -17,6 +17,7 @@ import {
   runInBackground,
 } from "./handlers.js";
 import { originServer, setOwnUrl } from "./origin-server.js";
+import { currentRequest, FAILED_STATUS } from "./request-line.js";
 import { STATE_URL, settings } from "./settings.js";
 import { reportRejections } from "./uncaught.js";
 
@@ -100,6 +101,10 @@ export function serve(method, url) {
   hasResponded = false;
   outlivesClient = false;
   currentContext = context;
+  currentRequest.method = method;
+  currentRequest.url = url;
+  currentRequest.status = 0;
+  currentRequest.hasTrace = false;
   resetRequestLimit();
   try {
     const result = handlers ? dispatch(handlers, method, url) : evaluateAndDispatch(method, url);
@@ -117,6 +122,8 @@ export function abandonCall() {
     : "the handler waits for a promise that never settles, or its response has a stream that never ends";
   reportRejections();
   console.error(message);
+  currentRequest.hasTrace = true;
+  recordStatus(FAILED_STATUS);
   host.failCall(message);
 }
 
@@ -165,11 +172,14 @@ export function enter(ownContext) {
 /** @param {unknown} error */
 function fail(error) {
   console.error("uncaught exception:", error);
+  // Also for a thrown value without a stack.
+  if (currentRequest.status === 0) currentRequest.hasTrace = true;
   host.failCall(describeUncaught(error));
   finishResponse();
 }
 
 function finishResponse() {
+  if (currentRequest.status === 0) recordStatus(FAILED_STATUS);
   hasResponded = true;
   finishTask();
 }

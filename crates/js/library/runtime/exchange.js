@@ -7,6 +7,7 @@ import { getHeader, setDefaultHeader, setHeader } from "../web/fetch/header-list
 import { HostReader, writeBody } from "../web/fetch/host-body.js";
 import { FROM_STATE, Request } from "../web/fetch/request.js";
 import { stateOf } from "../web/fetch/response.js";
+import { currentRequest, noteStatus } from "./request-line.js";
 
 export { isResponse } from "../web/fetch/response.js";
 
@@ -41,9 +42,18 @@ export function sendResponse(response, method) {
   } else if (body.content !== undefined) {
     sendContent(status, list, body.content, method);
   } else {
-    return sendStream(status, list.slice(), toReader(body.take()), method);
+    const written = sendStream(status, list.slice(), toReader(body.take()), method);
+    recordStatus(status);
+    return written;
   }
+  recordStatus(status);
   return undefined;
+}
+
+/** @param {number} status What the caller of the current call gets. */
+export function recordStatus(status) {
+  const line = noteStatus(currentRequest, status);
+  if (line) host.print(line, true);
 }
 
 /**

@@ -49,6 +49,9 @@ export class Call {
   /** Whether the response may have a stream that needs other headers. Reading `body` would slow any other. */
   hasOwnStream = false;
   hasReturned = false;
+  /** For `request-line.js`. */
+  status = 0;
+  hasTrace = false;
   /**
    * The responses that it has received. Their bodies hold connections until they are read.
    * @type {Response[] | undefined}
@@ -60,12 +63,13 @@ export class Call {
 
   /**
    * @param {string} token From the node. It starts with the call's id.
-   * @param {string} url
+   * @param {Request} request
    * @param {{ completed: Promise<void> }} exchange
    */
-  constructor(token, url, exchange) {
+  constructor(token, request, exchange) {
     this.token = token;
-    this.url = url;
+    this.method = request.method;
+    this.url = request.url;
     this.#exchange = exchange;
   }
 

@@ -3,10 +3,11 @@
 import { Cache, CacheStorage, caches } from "../runtime/caches.js";
 import { findHandlers, prepareCalls } from "../runtime/handlers.js";
 import * as identityStreams from "../runtime/identity-streams.js";
+import { noteError } from "../runtime/request-line.js";
 import { applySettings, processVariables } from "../runtime/settings.js";
 import { describeException, formatStack, withCaller } from "../runtime/stack-trace.js";
 import { nameModules } from "./bundle.js";
-import { finishWork, tagLines } from "./call.js";
+import { currentCall, finishWork, tagLines } from "./call.js";
 import { Deno } from "./deno.js";
 import { SECRET_PREFIX } from "./host.js";
 import { serve } from "./serve.js";
@@ -54,7 +55,11 @@ function defineGlobals() {
 
   const { Console, core } = Deno[Deno.internal];
   /** @type {(text: string, level: number) => void} */
-  const print = (text, level) => core.print(tagLines(text), level > INFO_LEVEL);
+  const print = (text, level) => {
+    const call = level > INFO_LEVEL ? currentCall() : undefined;
+    const line = call ? noteError(call, text) : "";
+    core.print(tagLines(line ? `${text}${line}\n` : text), level > INFO_LEVEL);
+  };
   Object.assign(console, new Console(print));
 }
 

@@ -8,8 +8,9 @@ import {
   NO_FETCH,
   runInBackground,
 } from "../runtime/handlers.js";
+import { FAILED_STATUS, noteStatus } from "../runtime/request-line.js";
 import { settings } from "../runtime/settings.js";
-import { Call, currentCall } from "./call.js";
+import { Call, currentCall, tagLines } from "./call.js";
 import { callPort, Deno } from "./deno.js";
 import { CALL_HEADER, restoreBody } from "./transport.js";
 import { Request, Response } from "./web.js";
@@ -34,7 +35,7 @@ function receive(request, exchange) {
   const token = request.headers.get(CALL_HEADER);
   // A probe of the node.
   if (token === null) return new Response(null, { status: 204 });
-  return new Call(token, request.url, exchange).run(dispatch, request);
+  return new Call(token, request, exchange).run(dispatch, request);
 }
 
 /**
@@ -79,6 +80,7 @@ function toWorkerRequest(request, call) {
 async function respondAfter(work, call) {
   const failure = await work.catch(fail);
   call.hasReturned = true;
+  recordStatus(call, call.response?.status ?? FAILED_STATUS);
   return /** @type {globalThis.Response} */ (call.response ?? failure);
 }
 
@@ -91,17 +93,33 @@ function checkResponse(response, call) {
   if (!(response instanceof Response)) return refuse(describeWrongResult(response));
   if (response.status === 0) return refuse("the handler returned Response.error(); expected a response with a status");
   if (response.bodyUsed) return refuse("the body of the handler's response has already been read; return a clone()");
+  recordStatus(call, response.status);
   return call.hasOwnStream ? restoreBody(response) : response;
+}
+
+/**
+ * @param {Call} call
+ * @param {number} status
+ */
+function recordStatus(call, status) {
+  const line = noteStatus(call, status);
+  if (line) Deno[Deno.internal].core.print(tagLines(`${line}\n`), true);
 }
 
 /** @param {unknown} error */
 function fail(error) {
   console.error("uncaught exception:", error);
+  // Also for a thrown value without a stack.
+  Object.assign(currentCall() ?? {}, { hasTrace: true });
   return refuse(describeUncaught(error));
 }
 
 /** @param {string} reason The caller sees it. */
 function refuse(reason) {
-  Object.assign(currentCall() ?? {}, { hasReturned: true });
+  const call = currentCall();
+  if (call) {
+    call.hasReturned = true;
+    recordStatus(call, call.response?.status ?? FAILED_STATUS);
+  }
   return new Response(null, { status: 500, headers: { [FAILURE_HEADER]: encodeURIComponent(reason.toWellFormed()) } });
 }

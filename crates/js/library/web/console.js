@@ -3,6 +3,7 @@
 import { host } from "../host.js";
 import { format } from "../node/util/format.js";
 import { inspect } from "../node/util/inspect.js";
+import { currentRequest, noteError } from "../runtime/request-line.js";
 import { drawTable } from "./console/table.js";
 
 const INDENT = "  ";
@@ -22,6 +23,8 @@ const timers = new Map();
  */
 function write(text, isError = false) {
   host.print(indentation ? `${indentation}${text.replaceAll("\n", `\n${indentation}`)}` : text, isError);
+  const line = isError ? noteError(currentRequest, text) : "";
+  if (line) host.print(line, true);
 }
 
 /** @param {unknown[]} values */

@@ -1,0 +1,25 @@
+//! Words the lines with which both engines name the request of a stack trace.
+
+use std::sync::Arc;
+
+use onrush_runtime::GuestLog;
+use onrush_stats::redact_path;
+use onrush_types::{InvocationId, LogStream};
+
+/// Precedes `STATUS METHOD PATH` (`library/runtime/request-line.js`).
+const MARK: char = '\x1f';
+
+/// Removes credentials from the paths in those lines, and passes other lines on unchanged.
+pub(crate) struct RequestLog(pub(crate) Arc<dyn GuestLog>);
+
+impl GuestLog for RequestLog {
+    fn line(&self, invocation: Option<InvocationId>, stream: LogStream, text: &str) {
+        self.0.line(invocation, stream, describe_request(text).as_deref().unwrap_or(text));
+    }
+}
+
+fn describe_request(text: &str) -> Option<String> {
+    let (status, request) = text.strip_prefix(MARK)?.split_once(' ')?;
+    let (method, path) = request.split_once(' ')?;
+    Some(format!("    in {method} {}, status {status}", redact_path(path)))
+}
