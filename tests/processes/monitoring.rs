@@ -97,6 +97,14 @@ async fn requests_of_routes_add_up_over_gateways_with_cache_hits_refusals_and_ca
         };
         wait::until("the requests of both gateways", TIMEOUT, are_counted).await;
     }
+
+    let all = cluster.onrush(0, &["top", "--routes", "-o", "json"]).await.json();
+    assert_eq!(all["top"]["paths"][0], json!({ "route": "cached.default", "value": "/cached", "requests": 6 }));
+    let limited = cluster.onrush(0, &["top", "--routes", "limited"]).await.success();
+    for text in ["3         limited.default  127.0.0.1", "1         limited.default  429 GET /limited"] {
+        assert!(limited.contains(text), "{limited}");
+    }
+    assert!(!limited.contains("sleep") && !limited.contains("cached"), "{limited}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -117,6 +117,7 @@ interface RouteStats {
   interval_ms: number;
   requests: Record<string, number[]>;
   routes: RouteTotals[];
+  top: Record<string, { route: string; value: string; requests: number }[]>;
   truncated: boolean;
   missing_nodes: string[];
 }

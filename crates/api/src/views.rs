@@ -30,7 +30,7 @@ pub use self::{
     secret::{SecretSetView, SecretView},
     stats::{
         CallNumbers, ClusterStatsView, DayView, FunctionDayView, FunctionStatsView, FunctionUsageView,
-        HeldConnectionsView, NodeStatsView, RouteStatsView, RouteTotalsView, StartFailureView, StatsView,
+        HeldConnectionsView, NodeStatsView, RouteStatsView, RouteTotalsView, StartFailureView, StatsView, TopEntryView,
     },
     store::{KeyView, StoreView},
     trigger::TriggerView,

@@ -3,10 +3,11 @@
 
 use std::{convert::Infallible, io, net::IpAddr, sync::Arc, time::Duration};
 
-use http::{HeaderMap, Method, StatusCode, request::Parts, uri::PathAndQuery};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header::REFERER, request::Parts, uri::PathAndQuery};
 use onrush_invoke::{BodyError, CallPhases, InvokeError, Reached, TIMING, TraceContext, WorkerTiming, to_micros_u32};
+use onrush_route_table::RouteEntry;
 use onrush_seams::{SystemClock, WallClock as _};
-use onrush_stats::CallStats;
+use onrush_stats::{CallStats, RouteCounter, RouteRequest};
 use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, Origin, VersionNumber, to_millis};
 use tokio::time::Instant;
 
@@ -58,10 +59,6 @@ impl CallLogger {
         self.stats = Some(stats);
     }
 
-    pub(crate) fn stats(&self) -> Option<&CallStats> {
-        self.stats.as_deref()
-    }
-
     /// Whether records of all calls are needed.
     fn records_calls(&self) -> bool {
         self.access_log.is_some() || !self.sinks.is_empty()
@@ -93,6 +90,13 @@ impl CallLogger {
     }
 }
 
+/// A request that the statistics of its route have yet to count.
+struct UncountedRequest {
+    counter: Arc<RouteCounter>,
+    referrer: Option<HeaderValue>,
+    exception: Box<str>,
+}
+
 /// What the logs say about one call. Dropped, and then recorded, after the last byte of the reply, or when the client
 /// disconnects.
 pub(crate) struct CallLogEntry {
@@ -104,6 +108,7 @@ pub(crate) struct CallLogEntry {
     method: Method,
     path: Option<PathAndQuery>,
     function: Option<FunctionName>,
+    route: Option<UncountedRequest>,
     version: Option<VersionNumber>,
     node: Option<Arc<str>>,
     /// How far the call has got.
@@ -142,6 +147,7 @@ impl CallLogEntry {
             method: parts.method.clone(),
             path: parts.uri.path_and_query().cloned(),
             function: None,
+            route: None,
             version: None,
             node: None,
             reached: Reached::NotSent,
@@ -174,6 +180,15 @@ impl CallLogEntry {
 
     pub(crate) fn set_function(&mut self, function: &FunctionName) {
         self.function = Some(function.clone());
+    }
+
+    /// The request is counted for this route when its response has a head, or when its client leaves before that.
+    pub(crate) fn set_route(&mut self, route: &RouteEntry, headers: &HeaderMap) {
+        self.route = route.counter_in(self.recorders.logger.stats.as_deref()).map(|counter| UncountedRequest {
+            counter: Arc::clone(counter),
+            referrer: headers.get(REFERER).cloned(),
+            exception: Box::default(),
+        });
     }
 
     pub(crate) fn set_version(&mut self, version: VersionNumber) {
@@ -215,6 +230,7 @@ impl CallLogEntry {
         let time_to_head = self.started.elapsed();
         self.status = Some(status);
         self.time_to_head = Some(time_to_head);
+        self.count_for_route();
         if self.wants_timing {
             self.phases.write_to(headers, time_to_head);
         }
@@ -231,7 +247,7 @@ impl CallLogEntry {
 
     /// The call has failed without a reply.
     pub(crate) fn record_error(&mut self, error: &InvokeError) {
-        self.code = Some(error.code.name());
+        self.set_error(error);
         self.reached = error.reached;
         if error.origin == Origin::Platform {
             let event = match error.reached {
@@ -245,7 +261,7 @@ impl CallLogEntry {
     /// The client is not told why its function has failed. The function's own log lacks what only the gateway finds,
     /// such as an invalid header.
     pub(crate) fn log_hidden_reason(&mut self, error: &InvokeError) {
-        self.code = Some(error.code.name());
+        self.set_error(error);
         self.log_failure("function failed", error.message(), false);
     }
 
@@ -255,6 +271,29 @@ impl CallLogEntry {
         if error.code != Code::FunctionFailed {
             self.log_failure("reply incomplete", &error.message, is_platform_fault(error.code));
         }
+    }
+
+    fn set_error(&mut self, error: &InvokeError) {
+        self.code = Some(error.code.name());
+        if let (Some(route), Some(exception)) = (&mut self.route, find_exception(error)) {
+            route.exception = exception.into();
+        }
+    }
+
+    fn count_for_route(&mut self) {
+        let (Some(route), Some(stats)) = (self.route.take(), &self.recorders.logger.stats) else { return };
+        let request = RouteRequest {
+            client: self.client,
+            method: self.method.as_str(),
+            path: self.path.as_ref().map_or("", PathAndQuery::as_str),
+            referrer: route.referrer.as_ref().map(HeaderValue::as_bytes).unwrap_or_default(),
+            status: self.status.map(|status| status.as_u16()),
+            code: self.code,
+            exception: &route.exception,
+            // The random half.
+            chance: self.id.0.as_u64_pair().1,
+        };
+        stats.count_route_request(&route.counter, &request);
     }
 
     fn log_failure(&self, event: &'static str, reason: &str, is_platform_fault: bool) {
@@ -304,6 +343,7 @@ impl CallLogEntry {
 
 impl Drop for CallLogEntry {
     fn drop(&mut self) {
+        self.count_for_route();
         let is_complete = self.is_complete || self.declared_bytes == Some(self.response_bytes);
         let is_answered = self.status.is_some() && (is_complete || !self.has_response_body());
         if self.code.is_none() && !is_answered {
@@ -325,6 +365,14 @@ impl Drop for CallLogEntry {
             }
         }
     }
+}
+
+/// The class and the place of a script's uncaught exception, as `describeUncaught` of its library words them. Other
+/// messages may contain the function's data.
+fn find_exception(error: &InvokeError) -> Option<&str> {
+    let message = Some(error).filter(|error| error.code == Code::FunctionFailed)?.message();
+    let (summary, _) = message.split_once("; the function's log has the message")?;
+    Some(summary.split_once("uncaught ")?.1)
 }
 
 /// Whether operators should look at an error. Others are answers to faulty or excessive requests.

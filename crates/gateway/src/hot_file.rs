@@ -44,9 +44,7 @@ pub(crate) fn answer_hot_file(
     log.set_function(&entry.function);
     log.set_version(version);
     log.set_node(assets.node());
-    if let Some(counter) = entry.counter_in(gateway.call_logger.stats()) {
-        counter.count_request(Some(response.status().as_u16()));
-    }
+    log.set_route(entry, &parts.headers);
     response.headers_mut().insert(headers::INVOCATION, id_header(log.id()));
     response.headers_mut().insert(headers::NODE, cluster.node.clone());
     Some(track_response(response.map(ReplyBody::complete), in_flight, Some(log)))

@@ -7,7 +7,7 @@ mod tickets; // of waiting rooms
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use http::{HeaderMap, Response, StatusCode, header::COOKIE, request::Parts};
+use http::{HeaderMap, Response, header::COOKIE, request::Parts};
 use onrush_filters::{FilterRejection, FilterRequest, FilterStack, ReplyContext, preflight_method};
 use onrush_invoke::{Deadline, InvokeError, headers::is_credential_header};
 use onrush_route_table::{CoveringRoute, FunctionUri, RouteChoice, RouteEntry, RouteTable};
@@ -35,7 +35,7 @@ use crate::{
     target::{ResolvedTarget, resolve_target},
 };
 
-/// The route of a request. Counts the request when it is dropped, so that cancelled ones count too.
+/// The route of a request.
 pub(crate) struct MatchedRoute {
     entry: Arc<RouteEntry>,
     filters: Arc<FilterStack>,
@@ -46,7 +46,6 @@ pub(crate) struct MatchedRoute {
     redirect: Option<Box<Response<()>>>,
     tickets: RequestTickets,
     personal_header: Option<PersonalHeader>,
-    status: Option<StatusCode>,
 }
 
 impl MatchedRoute {
@@ -67,7 +66,6 @@ impl MatchedRoute {
             redirect,
             tickets,
             personal_header: None,
-            status: None,
         }
     }
 
@@ -82,7 +80,7 @@ impl MatchedRoute {
         log: &mut CallLogEntry,
     ) -> Result<CallReply, FilterRejection> {
         log.set_function(&self.entry.function);
-        self.entry.counter_in(gateway.call_logger.stats());
+        log.set_route(&self.entry, &parts.headers);
 
         // Before the filters, so that unauthorized requests do not count against limits. Browsers send preflight
         // requests without a token.
@@ -218,18 +216,6 @@ impl MatchedRoute {
         cluster.routes.metrics.count_cache_result(result);
         if let Some(counter) = self.entry.counter.get() {
             counter.count_cache_result(result);
-        }
-    }
-
-    pub(crate) fn set_status(&mut self, status: StatusCode) {
-        self.status = Some(status);
-    }
-}
-
-impl Drop for MatchedRoute {
-    fn drop(&mut self) {
-        if let Some(counter) = self.entry.counter.get() {
-            counter.count_request(self.status.map(|status| status.as_u16()));
         }
     }
 }

@@ -162,11 +162,9 @@ async fn answer_by_route(
             let mut response = Box::pin(add_filter_body(gateway, cluster, route.entry(), *response)).await;
             response.headers_mut().insert(headers::INVOCATION, id_header(log.id()));
             response.headers_mut().insert(headers::NODE, cluster.node.clone());
-            route.set_status(response.status());
             return track_response(response, in_flight, Some(log));
         }
     };
-    route.set_status(response.status());
     route.seal_response(response.headers_mut());
     if route.shares_replies() {
         route.count_sharing(cluster, response.headers());

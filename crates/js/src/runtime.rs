@@ -11,8 +11,9 @@ use onrush_runtime::{Artifact, CodePeers, CompiledFile, PrepareError, Prepared, 
 use onrush_types::{FunctionSpec, RuntimeKind, ScriptEngine};
 use onrush_wasm::{Interpreter, InterpreterSource, WasmRuntime};
 
-use crate::{request_log::RequestLog, 
+use crate::{
     deno::{Deno, DenoSource},
+    request_log::RequestLog,
     settings::script_settings,
     v8::V8Engine,
 };

@@ -7,9 +7,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
-    CallActivity, DayHistory, FunctionActivity, IntervalCounts, RouteCounter, RouteQuery, RouteReport,
+    CallActivity, DayHistory, FunctionActivity, IntervalCounts, RouteCounter, RouteQuery, RouteReport, RouteRequest,
     history::{History, Moment},
     metrics_text,
+    request_samples::RequestSampler,
     route_history::RouteHistory,
     sharded_counter::ShardedCounter,
 };
@@ -20,6 +21,7 @@ pub struct CallStats {
     history: Mutex<History>,
     day: Mutex<DayHistory>,
     routes: Mutex<RouteHistory>,
+    sampler: RequestSampler,
     max_functions: usize,
     started: Instant,
 }
@@ -32,6 +34,7 @@ impl CallStats {
             history: Mutex::new(History::new(max_functions)),
             day: Mutex::default(),
             routes: Mutex::default(),
+            sampler: RequestSampler::default(),
             max_functions,
             started: Instant::now(),
         })
@@ -44,21 +47,27 @@ impl CallStats {
     }
 
     /// A new counter for the requests of a route. It is read for as long as the caller keeps it.
-    pub fn add_route_counter(&self, route: &RouteName) -> Arc<RouteCounter> {
-        self.routes.lock().add_counter(route)
+    pub fn add_route_counter(&self, route: &RouteName, route_path: &str) -> Arc<RouteCounter> {
+        self.routes.lock().add_counter(route, route_path)
+    }
+
+    /// Counts a request on a route. Cheap enough for every request: under load, nearly all only increment the counter.
+    pub fn count_route_request(&self, counter: &Arc<RouteCounter>, request: &RouteRequest<'_>) {
+        let position = counter.count_request(request.status);
+        self.sampler.offer(counter, position, request);
     }
 
     /// Dates what was counted since the last time. To be called at the start of every second, with the time in
     /// milliseconds since the Unix epoch.
     pub fn advance(&self, now_ms: u64) {
         self.update(now_ms, |_, _| ());
-        self.routes.lock().advance(now_ms);
+        self.advance_routes(&mut self.routes.lock(), now_ms);
     }
 
     /// The requests of routes, including all that were answered before.
     pub fn report_routes(&self, query: &RouteQuery, now_ms: u64) -> RouteReport {
         let mut routes = self.routes.lock();
-        routes.advance(now_ms);
+        self.advance_routes(&mut routes, now_ms);
         routes.report(query)
     }
 
@@ -85,6 +94,13 @@ impl CallStats {
         self.update(now_ms, |history, _| metrics_text::render(history, is_visible))
     }
 
+    fn advance_routes(&self, routes: &mut RouteHistory, now_ms: u64) {
+        // First, so that the route of each sample has been counted.
+        let samples = self.sampler.take();
+        routes.advance(now_ms);
+        routes.add_samples(&samples);
+    }
+
     fn update<T>(&self, now_ms: u64, read: impl FnOnce(&History, Moment) -> T) -> T {
         let mut history = self.history.lock();
         let at = Moment { elapsed: self.started.elapsed(), now_ms };
@@ -97,6 +113,9 @@ impl CallStats {
         read(&history, at)
     }
 }
+
+#[cfg(test)]
+mod top_tests;
 
 #[cfg(test)]
 mod tests {

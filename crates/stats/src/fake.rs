@@ -6,7 +6,22 @@ use async_trait::async_trait;
 use onrush_types::{Label, NodeId};
 use parking_lot::Mutex;
 
-use crate::{CallStats, NodeReport, ReportSource, RouteQuery, RouteReport, ServingWorker};
+use crate::{CallStats, NodeReport, ReportSource, RouteQuery, RouteReport, RouteRequest, ServingWorker};
+
+/// A `GET` from 192.0.2.7 without a referrer, which is always sampled.
+pub fn route_request(path: &str, status: u16) -> RouteRequest<'_> {
+    let client = [192, 0, 2, 7].into();
+    RouteRequest {
+        client,
+        method: "GET",
+        path,
+        referrer: b"",
+        status: Some(status),
+        code: None,
+        exception: "",
+        chance: 0,
+    }
+}
 
 /// Returns the reports that a test has set, and counts how often it is asked.
 #[derive(Default)]

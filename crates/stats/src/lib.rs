@@ -1,5 +1,5 @@
 //! Statistics of calls: rates and latencies of the last minutes by function and node, and metrics by function.
-//! Also the requests of the last hour by route.
+//! Also the requests of the last hour by route, with their most frequent paths, referrers, clients and errors.
 //!
 //! Knows: how calls are counted cheaply, for how long they are remembered, and how many functions have numbers of their
 //! own.
@@ -12,12 +12,16 @@ mod durations; // a histogram with fixed buckets (pure)
 pub mod fake;
 mod history; // the last five minutes by function and second (pure)
 mod metrics_text; // Prometheus' text format (pure)
+mod redaction; // paths and referrers without credentials (pure)
 mod report; // what nodes tell each other
+mod request_samples; // which requests on routes are examined
 mod route_counter; // the part that every request on a route passes
 mod route_history; // the last hour by route (pure)
 mod route_report; // what nodes tell each other about routes
+mod route_top; // the most frequent values of one route (pure)
 mod sharded_counter; // the part that every call passes
 mod tally; // counts of calls (pure)
+mod top_report; // what nodes tell each other about frequent values
 mod wanted_workers; // the signal for autoscalers (pure)
 
 pub use self::{
@@ -25,8 +29,11 @@ pub use self::{
     day::{DAY_INTERVAL_MS, DAY_INTERVALS, DayHistory, IntervalCounts},
     demand::{CallCost, DEMAND_SECONDS, DrainEstimate, FunctionBacklog, FunctionLoad, FunctionUsage, WorkerLoad},
     durations::Durations,
+    redaction::redact_path,
     report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
+    request_samples::RouteRequest,
     route_counter::{CacheResult, RouteCounter, STATUS_CLASSES},
     route_report::{Resolution, RouteQuery, RouteReport, RouteTotals},
+    top_report::{Frequency, TopEntry, TopKind},
     wanted_workers::{ServingWorker, wanted_workers},
 };

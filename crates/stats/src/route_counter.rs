@@ -2,6 +2,10 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
+use onrush_types::RouteName;
+
+use crate::redaction::count_public_segments;
+
 /// The classes of responses, by the first digit of their status. `cancelled`: the client has left before the response.
 pub const STATUS_CLASSES: [&str; 6] = ["cancelled", "1xx", "2xx", "3xx", "4xx", "5xx"];
 
@@ -78,24 +82,33 @@ impl CacheResult {
 }
 
 /// The requests of one route in the current second. The route holds it, so a request needs no lookup, lock or clock.
-#[derive(Debug, Default)]
-pub struct RouteCounter([AtomicU32; COLUMNS]);
+#[derive(Debug)]
+pub struct RouteCounter {
+    pub(crate) route: RouteName,
+    /// Later segments of its paths are secret.
+    pub(crate) public_segments: usize,
+    counts: [AtomicU32; COLUMNS],
+}
 
 impl RouteCounter {
-    /// Counts a request by the status of its response, or as cancelled.
-    pub fn count_request(&self, status: Option<u16>) {
-        let class = usize::from(status.unwrap_or(0) / 100).min(STATUS_CLASSES.len() - 1);
-        self.0[class].fetch_add(1, Relaxed);
+    pub(crate) fn new(route: &RouteName, route_path: &str) -> Self {
+        Self { route: route.clone(), public_segments: count_public_segments(route_path), counts: Default::default() }
     }
 
-    /// In addition to [`Self::count_request`].
+    /// Counts a request by the status of its response, or as cancelled. Returns the previous count of that class.
+    pub(crate) fn count_request(&self, status: Option<u16>) -> u32 {
+        let class = usize::from(status.unwrap_or(0) / 100).min(STATUS_CLASSES.len() - 1);
+        self.counts[class].fetch_add(1, Relaxed)
+    }
+
+    /// In addition to [`CallStats::count_route_request`](crate::CallStats::count_route_request).
     pub fn count_cache_result(&self, result: CacheResult) {
-        self.0[STATUS_CLASSES.len() + result as usize].fetch_add(1, Relaxed);
+        self.counts[STATUS_CLASSES.len() + result as usize].fetch_add(1, Relaxed);
     }
 
     /// What was counted since the last time, if anything.
     pub(crate) fn take(&self) -> Option<[u32; COLUMNS]> {
-        let has_counts = self.0.iter().any(|count| count.load(Relaxed) > 0);
-        has_counts.then(|| self.0.each_ref().map(|count| count.swap(0, Relaxed)))
+        let has_counts = self.counts.iter().any(|count| count.load(Relaxed) > 0);
+        has_counts.then(|| self.counts.each_ref().map(|count| count.swap(0, Relaxed)))
     }
 }

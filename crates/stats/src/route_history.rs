@@ -9,11 +9,15 @@ use std::{
 use onrush_types::RouteName;
 
 use crate::{
-    CacheResult, Resolution, RouteCounter, RouteQuery, RouteReport, RouteTotals, STATUS_CLASSES, route_counter::COLUMNS,
+    CacheResult, Resolution, RouteCounter, RouteQuery, RouteReport, RouteTotals, STATUS_CLASSES, TopEntry, TopKind,
+    request_samples::SampleBatch, route_counter::COLUMNS, route_top::RouteTop, top_report::merge_entries,
 };
 
-/// Maximum number of routes with a history. Each takes about 32 kB.
+/// Maximum number of routes with a history. Each takes about 32 kB, and at most 200 kB more for its frequent values.
 const MAX_ROUTES: usize = 256;
+
+/// Entries of one kind in a report. More than are shown, because the order differs between gateways.
+const MAX_REPORTED_ENTRIES: usize = 40;
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -22,7 +26,7 @@ type Counts = [u32; COLUMNS];
 #[derive(Default)]
 pub(crate) struct RouteHistory {
     /// One for each definition of a route that the gateway uses and that had a request.
-    counters: Vec<(RouteName, Arc<RouteCounter>)>,
+    counters: Vec<Arc<RouteCounter>>,
     routes: HashMap<RouteName, RouteSeries>,
     /// When the counters were last emptied.
     taken_ms: Option<u64>,
@@ -33,6 +37,7 @@ pub(crate) struct RouteHistory {
 struct RouteSeries {
     seconds: IntervalRing,
     minutes: IntervalRing,
+    top: RouteTop,
     last_request_ms: u64,
 }
 
@@ -50,9 +55,9 @@ struct IntervalSlot {
 }
 
 impl RouteHistory {
-    pub(crate) fn add_counter(&mut self, route: &RouteName) -> Arc<RouteCounter> {
-        let counter = Arc::<RouteCounter>::default();
-        self.counters.push((route.clone(), Arc::clone(&counter)));
+    pub(crate) fn add_counter(&mut self, route: &RouteName, route_path: &str) -> Arc<RouteCounter> {
+        let counter = Arc::new(RouteCounter::new(route, route_path));
+        self.counters.push(Arc::clone(&counter));
         counter
     }
 
@@ -62,13 +67,13 @@ impl RouteHistory {
         self.routes.retain(|_, series| series.last_request_ms.abs_diff(now_ms) < HOUR_MS);
 
         let mut new_routes = HashMap::<RouteName, Counts>::new();
-        self.counters.retain_mut(|(route, counter)| {
+        self.counters.retain_mut(|counter| {
             // First, so that no request is counted after the last counts were taken.
             let is_in_use = Arc::get_mut(counter).is_none();
             if let Some(counts) = counter.take() {
-                match self.routes.get_mut(route) {
+                match self.routes.get_mut(&counter.route) {
                     Some(series) => series.add(&counts, at_ms),
-                    None => add_counts(new_routes.entry(route.clone()).or_default(), &counts),
+                    None => add_counts(new_routes.entry(counter.route.clone()).or_default(), &counts),
                 }
             }
             is_in_use
@@ -79,6 +84,17 @@ impl RouteHistory {
         }
         for (route, counts) in new_routes {
             self.routes.entry(route).or_insert_with(RouteSeries::new).add(&counts, at_ms);
+        }
+        self.routes.values_mut().for_each(|series| series.top.advance(at_ms));
+    }
+
+    /// Adds samples whose requests [`Self::advance`] has just dated.
+    pub(crate) fn add_samples(&mut self, batch: &SampleBatch) {
+        for sample in &batch.samples {
+            let Some(series) = self.routes.get_mut(&sample.counter.route) else { continue };
+            for (kind, value) in batch.values(sample) {
+                series.top.add(kind, value, sample.weight);
+            }
         }
     }
 
@@ -133,7 +149,28 @@ impl RouteHistory {
 
         report.series = STATUS_CLASSES.map(str::to_owned).into_iter().zip(sums).collect();
         report.is_truncated = self.truncated_ms.is_some_and(|at_ms| at_ms >= start_ms);
+        report.top =
+            TopKind::ALL.into_iter().map(|kind| (kind.name().to_owned(), self.list_top(kind, query))).collect();
         report
+    }
+
+    fn list_top(&self, kind: TopKind, query: &RouteQuery) -> Vec<TopEntry> {
+        let mut found = Vec::new();
+        for (route, series) in self.routes.iter().filter(|(route, _)| query.selects(route)) {
+            let sums = series.top.sum(kind, query.resolution, query.now_ms).into_iter();
+            found.extend(sums.filter(|(_, sum)| sum.is_significant()).map(|(value, sum)| (route, value, sum)));
+        }
+        if found.len() > MAX_REPORTED_ENTRIES {
+            found.select_nth_unstable_by_key(MAX_REPORTED_ENTRIES, |(_, value, sum)| (Reverse(sum.requests), *value));
+            found.truncate(MAX_REPORTED_ENTRIES);
+        }
+
+        merge_entries(found.into_iter().map(|(route, value, frequency)| TopEntry {
+            namespace: route.namespace.clone(),
+            name: route.name.clone(),
+            value: value.to_owned(),
+            frequency,
+        }))
     }
 }
 
@@ -141,7 +178,7 @@ impl RouteSeries {
     fn new() -> Self {
         let seconds = IntervalRing::new(Resolution::Second);
         let minutes = IntervalRing::new(Resolution::Minute);
-        Self { seconds, minutes, last_request_ms: 0 }
+        Self { seconds, minutes, top: RouteTop::default(), last_request_ms: 0 }
     }
 
     fn add(&mut self, counts: &Counts, at_ms: u64) {

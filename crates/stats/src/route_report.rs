@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use onrush_types::{Label, RouteName};
 use serde::{Deserialize, Serialize};
 
+use crate::{TopEntry, top_report::merge_entries};
+
 /// The length of the intervals in which requests are counted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -85,6 +87,9 @@ pub struct RouteReport {
     pub series: BTreeMap<String, Vec<u64>>,
     /// The selected routes that had requests, by namespace and name.
     pub routes: BTreeMap<Label, BTreeMap<Label, RouteTotals>>,
+    /// The most frequent values of all selected routes, by the name of their [`TopKind`](crate::TopKind).
+    #[serde(default)]
+    pub top: BTreeMap<String, Vec<TopEntry>>,
     /// Whether routes were dropped in the period, selected or not, because there were too many.
     pub is_truncated: bool,
 }
@@ -109,6 +114,11 @@ impl RouteReport {
             for (sum, count) in sums.iter_mut().zip(counts) {
                 *sum = sum.saturating_add(count);
             }
+        }
+
+        for (kind, entries) in other.top {
+            let known = self.top.entry(kind).or_default();
+            *known = merge_entries(std::mem::take(known).into_iter().chain(entries));
         }
 
         for (namespace, routes) in other.routes {

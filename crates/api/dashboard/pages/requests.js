@@ -1,10 +1,10 @@
-// The requests of the last hour by route and status, and how often the cache has answered them.
+// The requests of the last hour by route and status, their most frequent values, and how often the cache has answered.
 
 import { get, search } from "../api.js";
 import { barChart, marked, sum } from "../chart.js";
 import { h } from "../dom.js";
 import { chosenNamespace, fullName, number, parseName, percent, shortName, time } from "../format.js";
-import { card, facts, hint, link, loaded, table } from "../widgets.js";
+import { below, card, facts, hint, link, loaded, table } from "../widgets.js";
 
 const MAX_ROWS = 20;
 
@@ -12,6 +12,15 @@ const PERIODS = { second: "Last 5 minutes", minute: "Last hour" };
 
 /** The classes of statuses with their colours, from the base of a bar to its top. */
 const TONES = { "1xx": "", "2xx": "", "3xx": "good", "4xx": "warn", "5xx": "bad", cancelled: "faint" };
+
+/** The lists of frequent values. */
+const TOP_TITLES = {
+  paths: "Paths",
+  referrers: "Referrers",
+  clients: "Clients",
+  errors: "Errors",
+  failed_paths: "Failed paths",
+};
 
 /** The cache results that needed a call. @type {Record<string, string>} */
 const MISS_REASONS = {
@@ -44,6 +53,7 @@ export function requestCards({ argument, query, signal }) {
       stats.truncated && hint("Too many routes had requests, so quiet ones may be missing."),
       stats.missing_nodes.length > 0 && hint(`The requests of ${stats.missing_nodes.join(", ")} are missing.`),
     ),
+    topCard(stats, href),
     cacheCard(stats.routes),
   ];
   const read = () => get(`stats/routes${search({ interval, ...selected })}`, signal);
@@ -88,6 +98,28 @@ function routeTable(stats, href) {
     table(routes.slice(0, MAX_ROWS), columns, "", "numbers"),
     routes.length > MAX_ROWS && hint(`These are the busiest ${MAX_ROWS} of ${routes.length} routes.`),
   ];
+}
+
+/**
+ * The values are from clients, so they are never links.
+ * @param {RouteStats} stats
+ * @param {(route: string) => string} href
+ */
+function topCard({ top, routes }, href) {
+  const lists = Object.entries(TOP_TITLES).filter(([kind]) => top[kind]?.length);
+  const tables = lists.map(([kind, title]) =>
+    table(
+      top[kind],
+      [
+        { title, cell: ({ route, value }) => [value, routes.length > 1 && below(link(href(route), shortName(route)))] },
+        { title: "Requests", class: "number", cell: ({ requests }) => number(requests) },
+      ],
+      "",
+      "numbers",
+    ),
+  );
+  const remark = hint("Estimated from samples under load. Queries are left out, and … hides possible credentials.");
+  return lists.length > 0 && card("Most frequent", h("div", { class: "lists" }, tables), remark);
 }
 
 /** @param {RouteTotals[]} routes */

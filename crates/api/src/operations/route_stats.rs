@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use onrush_stats::{Resolution, RouteQuery, RouteReport, RouteTotals};
+use onrush_stats::{Resolution, RouteQuery, RouteReport, RouteTotals, TopEntry};
 use onrush_types::Label;
 
 use super::acquire_permit;
 use crate::{
     Api, ApiError, Operation,
-    views::{RouteStatsView, RouteTotalsView},
+    views::{RouteStatsView, RouteTotalsView, TopEntryView},
 };
+
+/// Entries in each list of frequent values.
+const TOP_ENTRIES: usize = 10;
 
 impl Api {
     /// The numbers of the routes that the caller may read, optionally of one namespace or with one name.
@@ -51,8 +54,18 @@ impl Api {
             interval_ms: resolution.interval_ms(),
             requests: sum.series,
             routes,
+            top: sum.top.into_iter().map(|(kind, entries)| (kind, list_top(entries))).collect(),
             truncated: sum.is_truncated,
             missing_nodes,
         })
     }
+}
+
+fn list_top(entries: Vec<TopEntry>) -> Vec<TopEntryView> {
+    let to_view = |TopEntry { namespace, name, value, frequency }| TopEntryView {
+        route: format!("{name}.{namespace}"),
+        value,
+        requests: frequency.requests,
+    };
+    entries.into_iter().take(TOP_ENTRIES).map(to_view).collect()
 }

@@ -65,7 +65,8 @@ async fn get_day(State(api): State<Arc<Api>>) -> Result<Json<DayView>, ApiError>
     Ok(Json(api.day().await?))
 }
 
-/// Returns the requests of the last hour by status and cache result, for the routes that the caller may read.
+/// Returns the requests of the last hour by status and cache result, and their most frequent paths, referrers,
+/// clients and errors, for the routes that the caller may read.
 #[utoipa::path(
     get, path = "/v1/stats/routes",
     params(RouteStatsQuery),

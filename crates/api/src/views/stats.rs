@@ -211,7 +211,7 @@ pub struct FunctionDayView {
 }
 
 /// The requests on routes in the last five minutes or the last hour, including those that needed no call.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = RouteStats)]
 pub struct RouteStatsView {
     /// When the first interval starts, in milliseconds since the epoch. The last one is the current one.
@@ -223,14 +223,29 @@ pub struct RouteStatsView {
     pub requests: BTreeMap<String, Vec<u64>>,
     /// The routes that had requests, by namespace and name.
     pub routes: Vec<RouteTotalsView>,
+    /// The ten most frequent `paths`, `referrers`, `clients`, `errors` and `failed_paths` of the listed routes.
+    #[serde(default)]
+    pub top: BTreeMap<String, Vec<TopEntryView>>,
     /// Whether a gateway had requests on more routes than it keeps. Quiet ones may then be missing or incomplete.
     pub truncated: bool,
     /// Nodes that did not answer, or that run an older build; their requests are missing.
     pub missing_nodes: Vec<String>,
 }
 
+/// A frequent value in the requests of one route.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = TopEntry)]
+pub struct TopEntryView {
+    /// The route's `NAME.NAMESPACE`.
+    pub route: String,
+    /// Text of clients, without queries and credentials. `…` stands for what was left out.
+    pub value: String,
+    /// Exact on a quiet route with few values, and otherwise an estimate.
+    pub requests: u64,
+}
+
 /// The requests of one route in all intervals. Zeros are left out.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = RouteTotals)]
 pub struct RouteTotalsView {
     /// The route's namespace.

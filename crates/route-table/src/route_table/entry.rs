@@ -81,7 +81,7 @@ impl RouteEntry {
 
     /// Creates the counter at the route's first request.
     pub fn counter_in(&self, stats: Option<&CallStats>) -> Option<&Arc<RouteCounter>> {
-        stats.map(|stats| self.counter.get_or_init(|| stats.add_route_counter(&self.name)))
+        stats.map(|stats| self.counter.get_or_init(|| stats.add_route_counter(&self.name, &self.route.spec.path)))
     }
 
     /// The version or alias that it calls.

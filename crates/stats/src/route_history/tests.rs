@@ -17,7 +17,7 @@ fn started_history() -> RouteHistory {
 
 /// Counts requests on a route that is then removed.
 fn count(history: &mut RouteHistory, route: &RouteName, status: u16, requests: usize) {
-    let counter = history.add_counter(route);
+    let counter = history.add_counter(route, "/");
     for _ in 0..requests {
         counter.count_request(Some(status));
     }
@@ -56,7 +56,7 @@ fn requests_belong_to_the_second_and_the_minute_of_their_response() {
 #[test]
 fn each_status_class_and_cache_result_has_its_own_column() {
     let mut history = started_history();
-    let counter = history.add_counter(&route("shop", "web"));
+    let counter = history.add_counter(&route("shop", "web"), "/");
     for status in [None, Some(101), Some(304), Some(503), Some(999)] {
         counter.count_request(status);
     }
@@ -74,7 +74,7 @@ fn each_status_class_and_cache_result_has_its_own_column() {
 #[test]
 fn old_requests_expire_and_unused_counters_are_dropped() {
     let mut history = started_history();
-    let _in_use = history.add_counter(&route("shop", "idle"));
+    let _in_use = history.add_counter(&route("shop", "idle"), "/");
     count(&mut history, &route("shop", "web"), 200, 1);
     history.advance(START_MS + 1_000);
     assert_eq!((history.counters.len(), history.routes.len()), (1, 1));

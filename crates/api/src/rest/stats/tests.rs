@@ -111,10 +111,13 @@ async fn request_route(bench: &Bench, name: &str) {
     commit(bench, Command::SetRoute { name: route.clone(), spec, needs_idempotence: false, expected: None }).await;
 
     let mut nodes = bench.reports.routes.lock();
-    let counter = nodes.entry(NodeId(1)).or_insert_with(|| CallStats::new(10)).add_route_counter(&route);
-    counter.count_request(Some(200));
+    let stats = nodes.entry(NodeId(1)).or_insert_with(|| CallStats::new(10));
+    let counter = stats.add_route_counter(&route, "/");
+    let path = format!("/{name}");
+    for status in [200, 429] {
+        stats.count_route_request(&counter, &onrush_stats::fake::route_request(&path, status));
+    }
     counter.count_cache_result(CacheResult::Hit);
-    counter.count_request(Some(429));
 }
 
 #[tokio::test]
@@ -128,6 +131,9 @@ async fn a_token_shows_the_requests_of_routes_in_its_own_namespaces() {
     let totals =
         |name| json!({ "namespace": "shop", "name": name, "requests": { "2xx": 1, "4xx": 1 }, "cache": { "hit": 1 } });
     assert_eq!(document["routes"], json!([totals("cart"), totals("web")]));
+    let path = |name| json!({ "route": format!("{name}.shop"), "value": format!("/{name}.shop"), "requests": 2 });
+    assert_eq!(document["top"]["paths"], json!([path("cart"), path("web")]));
+    assert!(!document.to_string().contains("hello"), "{document}");
     assert_eq!((&document["interval_ms"], &document["requests"]["4xx"][0]), (&json!(60_000), &json!(2)));
 
     let document = stats(&bench, "/routes?interval=second&namespace=shop&name=web", Some(&reader)).await;

@@ -7,7 +7,7 @@ use http::Request;
 use onrush_api::views::StatsView;
 use onrush_types::Code;
 use reqwest::Body;
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::watch;
 use tokio_util::{
     codec::{FramedRead, LinesCodec},
@@ -54,7 +54,7 @@ pub(super) async fn stream_documents(
     let response = client.send(request("/v1/stats?follow=true", functions)?).await?;
     let bytes = StreamReader::new(response.bytes_stream().map_err(io::Error::other).boxed());
     let lines = FramedRead::new(bytes, LinesCodec::new_with_max_length(MAX_DOCUMENT_BYTES));
-    Ok(lines.map(|line| parse_document(line.map_err(|error| interrupted(&error))?.as_bytes())))
+    Ok(lines.map(|line| parse_document::<StatsView>(line.map_err(|error| interrupted(&error))?.as_bytes())))
 }
 
 /// Follows the numbers, and connects again when the connection is lost, until the receiver is dropped.
@@ -100,14 +100,14 @@ fn request(path: &str, functions: &[String]) -> Result<Request<Body>, CliError> 
     request.map_err(|error| CliError::internal(error.to_string()))
 }
 
-fn parse_document(text: &[u8]) -> Result<StatsView, CliError> {
+pub(super) fn parse_document<T: DeserializeOwned>(text: &[u8]) -> Result<T, CliError> {
     serde_json::from_slice(text).map_err(|error| match serde_json::from_slice::<ErrorDocument>(text) {
         Ok(document) => CliError::new(Code::from_name(&document.code).unwrap_or(Code::Internal), document.message),
         Err(_) => CliError::internal(format!("the node sent an invalid document: {error}")),
     })
 }
 
-fn interrupted(error: &dyn std::error::Error) -> CliError {
+pub(super) fn interrupted(error: &dyn std::error::Error) -> CliError {
     CliError::new(Code::Unavailable, format!("the response broke off: {error}"))
 }
 
@@ -118,9 +118,9 @@ mod tests {
     #[test]
     fn the_last_document_of_a_stream_can_be_an_error() {
         let text = br#"{"code":"unauthenticated","message":"the token was revoked"}"#;
-        let Err(CliError::Failed { code, message }) = parse_document(text) else { panic!() };
+        let Err(CliError::Failed { code, message }) = parse_document::<StatsView>(text) else { panic!() };
         assert_eq!((code, message.as_str()), (Code::Unauthenticated, "the token was revoked"));
-        assert!(parse_document(b"{}").is_err());
+        assert!(parse_document::<StatsView>(b"{}").is_err());
     }
 
     #[test]

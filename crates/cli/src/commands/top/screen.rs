@@ -10,6 +10,7 @@ use ratatui::{
 
 use super::{
     live_numbers::LatestNumbers,
+    routes::{LatestRoutes, TABLES, describe_routes, route_tables},
     tables::{function_lines, node_lines, sort_functions, summary_lines},
 };
 use crate::args::SortKey;
@@ -24,11 +25,14 @@ pub(super) struct TopScreen {
     skipped: usize,
     /// Why the numbers are not current.
     problem: Option<String>,
+    pub(super) routes: LatestRoutes,
+    /// Instead of nodes and functions.
+    pub(super) shows_routes: bool,
 }
 
 impl TopScreen {
     pub(super) fn new(stats: StatsView, sort: SortKey) -> Self {
-        let mut screen = Self { stats, sort, skipped: 0, problem: None };
+        let mut screen = Self { stats, sort, skipped: 0, problem: None, routes: None, shows_routes: false };
         screen.sort_by(sort);
         screen
     }
@@ -56,6 +60,7 @@ impl TopScreen {
             KeyCode::Char('n') => self.sort_by(SortKey::Name),
             KeyCode::Down | KeyCode::Char('j') => self.skipped += 1,
             KeyCode::Up | KeyCode::Char('k') => self.skipped = self.skipped.saturating_sub(1),
+            KeyCode::Tab => self.shows_routes = !self.shows_routes,
             KeyCode::Home => self.skipped = 0,
             _ => {}
         }
@@ -69,8 +74,28 @@ impl TopScreen {
     }
 
     pub(super) fn draw(&self, frame: &mut Frame<'_>) {
-        let text = Text::from(self.lines(usize::from(frame.area().height)));
-        frame.render_widget(text, frame.area());
+        let height = usize::from(frame.area().height);
+        let lines = if self.shows_routes { self.route_lines(height) } else { self.lines(height) };
+        frame.render_widget(Text::from(lines), frame.area());
+    }
+
+    /// The tables share the height equally.
+    fn route_lines(&self, height: usize) -> Vec<Line<'static>> {
+        let mut lines = Vec::new();
+        match &self.routes {
+            None => {}
+            Some(Err(problem)) => lines.push(Line::from(format!("cannot read the requests of routes: {problem}"))),
+            Some(Ok(routes)) => {
+                lines.push(Line::styled(describe_routes(routes), Style::new().add_modifier(Modifier::BOLD)));
+                let max_rows = (height.saturating_sub(2) / TABLES).saturating_sub(1).max(1);
+                for table in route_tables(routes, max_rows) {
+                    lines.extend(with_styled_head(table.into_iter(), Style::new().add_modifier(Modifier::REVERSED)));
+                }
+            }
+        }
+        lines.resize(height.saturating_sub(1), Line::default());
+        lines.push(Line::from("functions: tab   quit: q"));
+        lines
     }
 
     /// Nodes get up to a third of the height, functions the rest.
@@ -95,7 +120,7 @@ impl TopScreen {
 
         let keys = match &self.problem {
             Some(problem) => format!("not current: {problem}"),
-            None => format!("sorted by {}: c e r l n   scroll: up down   quit: q", self.sort.name()),
+            None => format!("sorted by {}: c e r l n   scroll: up down   routes: tab   quit: q", self.sort.name()),
         };
         lines.resize(height.saturating_sub(1), Line::default());
         lines.push(Line::from(keys));
@@ -141,7 +166,7 @@ mod tests {
             "     110        0         0     0.80     12.3      -     0         -       0      -  hello.default",
             "    10.0     1.50         0     0.80     12.3      -  1.25   3.0 MiB       4  28.1s  cart.shop",
             "",
-            "sorted by calls: c e r l n   scroll: up down   quit: q",
+            "sorted by calls: c e r l n   scroll: up down   routes: tab   quit: q",
         ];
         let found = rows(&screen, 12);
         assert_eq!(found.len(), expected.len(), "{found:#?}");
@@ -162,6 +187,17 @@ mod tests {
         assert!(press(&mut screen, KeyCode::Char('q')));
         let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
         assert!(screen.handle_event(&Event::Key(interrupt)));
+    }
+
+    #[test]
+    fn tab_switches_to_the_routes_and_back() {
+        let mut screen = TopScreen::new(stats(), SortKey::Calls);
+        screen.routes = Some(Ok(crate::commands::top::routes::tests::routes()));
+        assert!(!press(&mut screen, KeyCode::Tab));
+        let found = rows(&screen, 24);
+        assert_eq!([found[5].as_str(), found[23].as_str()], ["2         web.shop  /c", "functions: tab   quit: q"]);
+        assert!(!press(&mut screen, KeyCode::Tab));
+        assert_eq!(rows(&screen, 24)[0], "n2 is dead");
     }
 
     #[test]
