@@ -1,26 +1,53 @@
 //! Reads a function's code from disk, and refuses files that cannot run.
 
+mod bundle_split; // where a large bundle is cut
+
 use std::{
     collections::BTreeSet,
     fs::File,
-    io::{self, Read as _},
+    io::{self, BufReader, Cursor, Read, Seek},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use bytes::Bytes;
 use onrush_js_bundle::{Bundle, BundleOptions, BundleRules, Engine, Handler};
-use onrush_types::{ArtifactRef, Code, Digest, ScriptEngine};
-use sha2::Digest as _;
+use onrush_types::{ArtifactRef, Code, Digest, PartIndex, ScriptEngine};
+use sha2::{Digest as _, Sha256};
 
-use crate::{Note, ProjectError, Report, package::inspection};
+use crate::{
+    Note, ProjectError, Report,
+    package::{inspection, package_zip::PackageZip},
+};
+
+/// Code up to this size is one artifact.
+pub(crate) const MIN_SPLIT_BYTES: u64 = 1 << 20;
+
+/// How much of a file is read at a time.
+pub(crate) const CHUNK_BYTES: usize = 64 << 10;
+
+/// Reads the bytes of an artifact.
+pub trait ArtifactReader: Read + Seek + Send {}
+
+impl<T: Read + Seek + Send> ArtifactReader for T {}
+
+/// Where the bytes of an artifact are.
+#[derive(Debug, Clone)]
+pub(crate) enum ArtifactContent {
+    Memory(Bytes),
+    /// The file may have further bytes at its end.
+    File(PathBuf),
+    Package(Arc<PackageZip>),
+}
 
 /// The code of a function, ready for the upload.
 #[derive(Debug, Clone)]
 pub struct LocalArtifact {
-    /// What is uploaded.
-    pub bytes: Bytes,
-    /// The digest and size of `bytes`.
+    pub(crate) content: ArtifactContent,
+    /// The digest and size of what is uploaded.
     pub id: ArtifactRef,
+    /// If there are any, the artifact is their [`PartIndex`].
+    pub parts: Vec<Self>,
     /// The files that a bundle was made from.
     pub sources: Vec<PathBuf>,
     /// What a bundle was made for.
@@ -100,24 +127,84 @@ impl LocalArtifact {
     /// # Errors
     /// The file is larger than any node accepts.
     pub(crate) fn new(path: &Path, bytes: Vec<u8>) -> Result<Self, ProjectError> {
-        if bytes.len() as u64 > MAX_ARTIFACT_BYTES {
-            let limit = bytesize::ByteSize(MAX_ARTIFACT_BYTES);
-            let why = format!("{} is larger than {limit}, the most that nodes accept", path.display());
-            return Err(ProjectError::new(Code::TooLarge, why));
-        }
-        let digest = Digest(sha2::Sha256::digest(&bytes).into());
-        let id = ArtifactRef { digest, size: bytes.len() as u64 };
-        Ok(Self {
-            bytes: bytes.into(),
+        check_size(path, bytes.len() as u64)?;
+        Ok(Self::in_memory(bytes.into()))
+    }
+
+    /// The bytes to upload. Blocks: the zip of a package may have to be written first.
+    ///
+    /// # Errors
+    /// A file cannot be read, or has changed since its digest was computed.
+    pub fn open(&self) -> Result<Box<dyn ArtifactReader>, ProjectError> {
+        Ok(match &self.content {
+            ArtifactContent::Memory(bytes) => Box::new(Cursor::new(bytes.clone())),
+            ArtifactContent::File(path) => Box::new(BufReader::new(File::open(path)?).take(self.id.size)),
+            ArtifactContent::Package(zip) => Box::new(BufReader::new(zip.open()?)),
+        })
+    }
+
+    /// Whether [`Self::split_bundle`] is of use.
+    pub const fn is_large(&self) -> bool {
+        self.id.size > MIN_SPLIT_BYTES
+    }
+
+    /// The same bundle in parts, which needs cluster version 10.
+    pub fn split_bundle(self) -> Self {
+        let ArtifactContent::Memory(bytes) = &self.content else { return self };
+        let parts = bundle_split::split(bytes.clone()).into_iter().map(Self::in_memory).collect();
+        let Self { content, id, parts, .. } = Self::of_parts(parts);
+        Self { content, id, parts, ..self }
+    }
+
+    /// The index of these parts.
+    pub(crate) fn of_parts(parts: Vec<Self>) -> Self {
+        let index = PartIndex { parts: parts.iter().map(|part| part.id).collect() };
+        Self { parts, ..Self::in_memory(index.to_bytes().into()) }
+    }
+
+    pub(crate) fn of_zip(zip: PackageZip) -> Self {
+        Self::with_content(zip.id, ArtifactContent::Package(Arc::new(zip)))
+    }
+
+    fn in_memory(bytes: Bytes) -> Self {
+        let id = ArtifactRef { digest: Digest(Sha256::digest(&bytes).into()), size: bytes.len() as u64 };
+        Self::with_content(id, ArtifactContent::Memory(bytes))
+    }
+
+    pub(crate) fn with_content(id: ArtifactRef, content: ArtifactContent) -> Self {
+        Self {
+            content,
             id,
+            parts: Vec::new(),
             sources: Vec::new(),
             engine: ScriptEngine::default(),
             why_v8: None,
             handlers: Vec::new(),
             variables: BTreeSet::new(),
             origin_fetch: None,
-        })
+        }
     }
+}
+
+/// The digest and size of all that `content` has.
+pub(crate) fn identify(mut content: impl Read) -> io::Result<ArtifactRef> {
+    let mut hasher = Sha256::new();
+    let mut size = 0;
+    let mut buffer = vec![0; CHUNK_BYTES];
+    while let count @ 1.. = content.read(&mut buffer)? {
+        hasher.update(&buffer[..count]);
+        size += count as u64;
+    }
+    Ok(ArtifactRef { digest: Digest(hasher.finalize().into()), size })
+}
+
+pub(crate) fn check_size(path: &Path, size: u64) -> Result<(), ProjectError> {
+    if size <= MAX_ARTIFACT_BYTES {
+        return Ok(());
+    }
+    let limit = bytesize::ByteSize(MAX_ARTIFACT_BYTES);
+    let why = format!("{} is larger than {limit}, the most that nodes accept", path.display());
+    Err(ProjectError::new(Code::TooLarge, why))
 }
 
 /// Bounds what is read from disk: the most that a zip without extensions holds. The limit of nodes is a setting.
@@ -125,7 +212,7 @@ pub(crate) const MAX_ARTIFACT_BYTES: u64 = (4 << 30) - 1;
 
 /// Reads a file that starts with `magic`. Of other files it reads only the first bytes, because they may be disk
 /// images or endless.
-pub(crate) fn read_with_magic(path: &Path, magic: &[u8]) -> io::Result<Vec<u8>> {
+fn read_with_magic(path: &Path, magic: &[u8]) -> io::Result<Vec<u8>> {
     let mut file = File::open(path)?;
     let mut bytes = Vec::new();
     file.by_ref().take(magic.len() as u64).read_to_end(&mut bytes)?;
@@ -193,7 +280,8 @@ mod tests {
         let content = [COMPONENT, &[7; 100_000]].concat();
         std::fs::write(&path, &content).unwrap();
         let artifact = read(&path).unwrap();
-        assert_eq!(artifact.bytes, content);
+        assert_eq!(artifact.id, identify(content.as_slice()).unwrap());
+        assert_eq!(artifact.id, identify(artifact.open().unwrap()).unwrap());
         assert_eq!(artifact.id.size, 100_008);
     }
 

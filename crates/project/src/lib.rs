@@ -8,6 +8,7 @@ mod derived_name; // names of functions from names of files
 mod dockerfile; // the names of Dockerfiles
 mod error; // why a project cannot be read or packaged
 pub mod init; // writes a manifest for an existing project
+mod local_cache; // bounded folders with the results of earlier deploys
 pub mod manifest; // onrush.toml, spin.toml and Wrangler's files
 mod note; // what users should know, although the work goes on
 pub mod package; // zip files of programs, and archives of static files

@@ -5,38 +5,55 @@ pub mod assets; // which files of a folder are published, and their archive
 mod bytecode; // keeps Python's bytecode valid
 mod credentials; // files that may hold secrets
 mod entries; // what a directory contributes to its package
+mod file_stamp; // whether a file has changed
 pub mod framework_site; // the static files of a framework's build
 mod ignore_rules; // .gitignore, .onrushignore and .git
 pub mod inspection; // what zips, bundles and build contexts contain
 pub(crate) mod next_build; // where a build of Next.js has its parts
 pub mod node_modules; // whether they match the project and its lock
+pub(crate) mod package_zip; // zips, and the digests of earlier ones
 pub mod python; // the dependencies of a project, as a zip of their own
+mod split; // the parts of a large package
 
 use std::{
     collections::HashSet,
     fs::{self, File},
-    io::{self, Cursor, Read as _, Write as _},
-    os::unix::fs::PermissionsExt as _,
+    io::{self, Read as _},
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
-use zip::{ZipWriter, write::SimpleFileOptions};
-
-use self::entries::{PackageEntries, PackageEntry};
 pub use self::ignore_rules::{Exclusion, IgnoreRules};
+use self::{
+    entries::PackageEntries,
+    package_zip::{FileSource, PackageFile, PackageZip, ZipContext},
+};
 use crate::{
     ProjectError, Report,
-    artifact::{LocalArtifact, MAX_ARTIFACT_BYTES, read_with_magic},
+    artifact::{ArtifactContent, LocalArtifact, check_size, identify},
+    local_cache::LocalCache,
 };
 
 const BOOTSTRAP: &str = "bootstrap";
 const ZIP_MAGIC: &[u8] = b"PK";
 
-/// Reads a zip, or creates one from a directory. The same files result in the same bytes.
+/// The limit of the cache with the digests of zips, which is enough for 4,096 of them.
+const CACHE_BYTES: u64 = 16 << 20;
+
+/// The files of a directory that is deployed, before they are compressed.
+#[derive(Debug)]
+pub struct PackageFiles {
+    directory: PathBuf,
+    files: Vec<PackageFile>,
+    /// When the listing started.
+    listed_at: SystemTime,
+}
+
+/// Reads a zip, which is deployed as it is.
 ///
 /// # Errors
-/// The path does not exist, or is not a package. The message says what is expected.
-pub fn read(path: &Path, needs_bootstrap: bool, report: Report<'_>) -> Result<LocalArtifact, ProjectError> {
+/// The path does not exist, or is not a zip. The message says what is expected.
+pub fn read_zip(path: &Path, report: Report<'_>) -> Result<LocalArtifact, ProjectError> {
     let shown = path.display();
     let convert_error = |error: io::Error| match error.kind() {
         io::ErrorKind::NotFound => {
@@ -44,69 +61,105 @@ pub fn read(path: &Path, needs_bootstrap: bool, report: Report<'_>) -> Result<Lo
         }
         _ => ProjectError::internal(format!("{shown}: {error}")),
     };
-    if !fs::metadata(path).map_err(convert_error)?.is_dir() {
-        let bytes = read_with_magic(path, ZIP_MAGIC).map_err(convert_error)?;
-        if !bytes.starts_with(ZIP_MAGIC) {
-            let why = format!("{shown} is not a zip; expected a zip or a directory with the program {BOOTSTRAP:?}");
-            return Err(ProjectError::bad_request(why));
-        }
-        let remedy = "A zip is deployed as it is: remove them, and use `secrets`";
-        inspection::warn_of_credentials(&shown, &inspection::find_credentials_in_zip(&bytes), remedy, report);
-        return LocalArtifact::new(path, bytes);
+    let metadata = fs::metadata(path).map_err(convert_error)?;
+    let mut magic = Vec::new();
+    let open = || File::open(path).map_err(convert_error);
+    if metadata.is_file() {
+        open()?.take(ZIP_MAGIC.len() as u64).read_to_end(&mut magic).map_err(convert_error)?;
     }
-    if needs_bootstrap && !path.join(BOOTSTRAP).is_file() {
-        let why = format!(
-            "{shown} has no file {BOOTSTRAP:?}, the program that nodes start, as on AWS Lambda. Add it, or set \
-             `command`; `onrush init` does that for usual projects"
-        );
+    if magic != ZIP_MAGIC {
+        let why = format!("{shown} is not a zip; expected a zip or a directory with the program {BOOTSTRAP:?}");
         return Err(ProjectError::bad_request(why));
     }
-    let package = PackageEntries::collect(path).map_err(convert_error)?;
-    package.report(report);
-    LocalArtifact::new(path, create_zip(package).map_err(convert_error)?)
+
+    check_size(path, metadata.len())?;
+    let id = identify(open()?.take(metadata.len())).map_err(convert_error)?;
+    let zip = LocalArtifact::with_content(id, ArtifactContent::File(path.to_owned()));
+    let remedy = "A zip is deployed as it is: remove them, and use `secrets`";
+    inspection::warn_of_credentials(&shown, &inspection::find_credentials_in_zip(&zip), remedy, report);
+    Ok(zip)
 }
 
-fn create_zip(package: PackageEntries) -> io::Result<Vec<u8>> {
-    combine_in_zip(&[(PathBuf::new(), package)], &[])
+impl PackageFiles {
+    /// Lists what a directory contributes to its package.
+    ///
+    /// # Errors
+    /// It cannot be read, or has no program.
+    pub fn list(path: &Path, needs_bootstrap: bool, report: Report<'_>) -> Result<Self, ProjectError> {
+        if needs_bootstrap && !path.join(BOOTSTRAP).is_file() {
+            return Err(ProjectError::bad_request(format!(
+                "{} has no file {BOOTSTRAP:?}, the program that nodes start, as on AWS Lambda. Add it, or set \
+                 `command`; `onrush init` does that for usual projects",
+                path.display()
+            )));
+        }
+        Self::combine(path, &[(PathBuf::new(), path.to_owned())], Vec::new(), report)
+    }
+
+    /// Each of `folders` has its place in the package and its path, and each of `texts` its name. Of entries with the
+    /// same name, the first counts.
+    fn combine(
+        directory: &Path,
+        folders: &[(PathBuf, PathBuf)],
+        texts: Vec<(String, String)>,
+        report: Report<'_>,
+    ) -> Result<Self, ProjectError> {
+        let listed_at = SystemTime::now();
+        let convert_error = |error: io::Error| ProjectError::internal(format!("{}: {error}", directory.display()));
+        let texts = texts.into_iter().map(|(name, text)| PackageFile { name, source: FileSource::Text(text) });
+        let mut files: Vec<_> = texts.collect();
+        for (place, source) in folders {
+            let entries = PackageEntries::collect(source).map_err(convert_error)?;
+            entries.report(report);
+            let mut added = entries.into_files(place).map_err(convert_error)?;
+            let names: HashSet<_> = files.iter().map(|file| file.name.as_str()).collect();
+            added.retain(|file| !names.contains(file.name.as_str()));
+            files.append(&mut added);
+        }
+        check_size(directory, files.iter().map(PackageFile::size).fold(0, u64::saturating_add))?;
+        Ok(Self { directory: directory.to_owned(), files, listed_at })
+    }
+
+    /// Whether [`Self::pack_in_parts`] is of use.
+    pub fn is_large(&self) -> bool {
+        split::is_large(&self.files)
+    }
+
+    /// One zip.
+    ///
+    /// # Errors
+    /// A file cannot be read, or the zip cannot be written.
+    pub fn pack(self) -> Result<LocalArtifact, ProjectError> {
+        self.pack_with(LocalCache::of_user("packages", CACHE_BYTES), |files| vec![files])
+    }
+
+    /// Several zips and their index, which needs cluster version 10.
+    ///
+    /// # Errors
+    /// As [`Self::pack`].
+    pub fn pack_in_parts(self) -> Result<LocalArtifact, ProjectError> {
+        self.pack_with(LocalCache::of_user("packages", CACHE_BYTES), split::split)
+    }
+
+    fn pack_with(
+        self,
+        cache: LocalCache,
+        divide: fn(Vec<PackageFile>) -> Vec<Vec<PackageFile>>,
+    ) -> Result<LocalArtifact, ProjectError> {
+        let Self { directory, files, listed_at } = self;
+        let context = ZipContext::new(cache, listed_at);
+        let zips = divide(files).into_iter().map(|files| PackageZip::new(files, &context).map(LocalArtifact::of_zip));
+        let zips: io::Result<Vec<_>> = zips.collect();
+        context.cache.trim();
+
+        let mut zips = zips.map_err(|error| ProjectError::internal(format!("{}: {error}", directory.display())))?;
+        Ok(if zips.len() == 1 { zips.remove(0) } else { LocalArtifact::of_parts(zips) })
+    }
 }
 
-/// `folders` have their places in the zip, and `texts` their names. Of entries with the same name, the first counts.
-fn combine_in_zip(folders: &[(PathBuf, PackageEntries)], texts: &[(String, String)]) -> io::Result<Vec<u8>> {
-    let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
-    let mut names = HashSet::new();
-    for (name, text) in texts {
-        names.insert(PathBuf::from(name));
-        zip.start_file(name.as_str(), SimpleFileOptions::default().unix_permissions(0o644))?;
-        zip.write_all(text.as_bytes())?;
-    }
-
-    let mut bytes_left = MAX_ARTIFACT_BYTES;
-    let entries = folders.iter().flat_map(|folder| folder.1.entries.iter().map(move |entry| (folder, entry)));
-    for ((place, package), PackageEntry { name, link_target }) in entries {
-        let placed = place.join(name);
-        if !names.insert(placed.clone()) {
-            continue;
-        }
-        let text = placed.to_str().ok_or_else(|| io::Error::other(format!("the file name {name:?} is not UTF-8")))?;
-        if let Some(target) = link_target {
-            zip.add_symlink(text, target, SimpleFileOptions::default())?;
-            continue;
-        }
-        let file = package.root.join(name);
-        let mode = fs::metadata(&file)?.permissions().mode() & 0o777;
-        zip.start_file(text, SimpleFileOptions::default().unix_permissions(mode))?;
-        let content: Box<dyn io::Read> = match bytecode::mark_unchecked(&file) {
-            Some(marked) => Box::new(Cursor::new(marked)),
-            None => Box::new(File::open(&file)?),
-        };
-        // Bounded, because a file may be endless.
-        bytes_left -= io::copy(&mut content.take(bytes_left), &mut zip)?;
-        if bytes_left == 0 {
-            return Err(io::Error::other("its files are larger than any node accepts"));
-        }
-    }
-    zip.flush()?;
-    Ok(zip.finish()?.into_inner())
+/// One zip of files that are deleted afterwards.
+fn create_zip(package: PackageEntries) -> io::Result<LocalArtifact> {
+    PackageZip::write(package.into_files(Path::new(""))?).map(LocalArtifact::of_zip)
 }
 
 #[cfg(test)]
@@ -119,7 +172,10 @@ mod tests {
     use super::*;
 
     fn read(path: &Path) -> Result<LocalArtifact, ProjectError> {
-        super::read(path, true, &drop)
+        if !path.is_dir() {
+            return read_zip(path, &drop);
+        }
+        PackageFiles::list(path, true, &drop)?.pack_with(LocalCache::new(None, 0), split::split)
     }
 
     #[test]
@@ -132,7 +188,7 @@ mod tests {
         fs::write(home.path().join(BOOTSTRAP), "#!/bin/sh").unwrap();
         let artifact = read(home.path()).unwrap();
         assert_eq!(artifact.id, read(home.path()).unwrap().id);
-        let mut zip = zip::ZipArchive::new(Cursor::new(artifact.bytes)).unwrap();
+        let mut zip = zip::ZipArchive::new(artifact.open().unwrap()).unwrap();
         let names: Vec<_> = (0..zip.len()).map(|at| zip.by_index(at).unwrap().name().unwrap().into_owned()).collect();
         assert_eq!(names, [BOOTSTRAP, "lib/a.txt"]);
     }
@@ -143,7 +199,7 @@ mod tests {
         fs::write(home.path().join(BOOTSTRAP), "#!/bin/sh").unwrap();
         fs::create_dir(home.path().join("bin")).unwrap();
         symlink("../bootstrap", home.path().join("bin/start")).unwrap();
-        let mut zip = zip::ZipArchive::new(Cursor::new(read(home.path()).unwrap().bytes)).unwrap();
+        let mut zip = zip::ZipArchive::new(read(home.path()).unwrap().open().unwrap()).unwrap();
         let mut link = zip.by_name("bin/start").unwrap();
         assert!(link.is_symlink());
         assert_eq!(io::read_to_string(&mut link).unwrap(), "../bootstrap");

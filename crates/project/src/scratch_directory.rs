@@ -15,6 +15,7 @@ use tempfile::{Builder, NamedTempFile, TempDir};
 const PREFIX: &str = "onrush-";
 
 /// An empty directory that is deleted when it is dropped.
+#[derive(Debug)]
 pub struct ScratchDirectory {
     path: PathBuf,
     /// Contains `path` and the lock file.

@@ -10,6 +10,7 @@ mod script; // which function a script is
 mod takeover; // functions that belong to another project
 mod unbound_variables; // variables that a script reads, and does not get
 mod uncalled_handlers; // `scheduled` without a schedule, `queue` without a sender
+mod upload; // sends the artifacts that the cluster lacks
 mod worker_secrets; // secrets that a Worker reads, and does not list
 
 use std::path::{Path, PathBuf};

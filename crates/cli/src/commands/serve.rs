@@ -118,7 +118,7 @@ fn read_code(file: &Path, scratch: &Path) -> Result<ServedCode, CliError> {
         CliError::bad_request(format!("this script needs the engine v8, because {why}; {remedy}"))
     })?;
     let path = scratch.join("bundle");
-    std::fs::write(&path, &bundle.bytes)?;
+    std::io::copy(&mut bundle.open()?, &mut std::fs::File::create(&path)?)?;
     Ok(ServedCode { runtime: RuntimeKind::Js, id: bundle.id, path })
 }
 

@@ -1,19 +1,15 @@
 //! Modules that fit the server of a framework to the cluster. A function loads one with `NODE_OPTIONS`, and the deploy
 //! then adds them to its package, so that the project has no copy to keep up to date.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
 use super::{
-    combine_in_zip,
-    entries::PackageEntries,
+    PackageFiles,
     next_build::{NextBuild, STANDALONE, STATIC},
 };
-use crate::{ProjectError, Report, artifact::LocalArtifact};
+use crate::{ProjectError, Report};
 
 const FOLDER: &str = "node_modules/@onrush/adapters";
 
@@ -46,11 +42,11 @@ impl Adapter {
         }
     }
 
-    /// Packages a directory with the adapter. A standalone build of Next.js also gets the files that it leaves out.
+    /// Lists a directory and the adapter. A standalone build of Next.js also gets the files that it leaves out.
     ///
     /// # Errors
     /// The directory is missing or cannot be read, or `command` does not start the server of the build.
-    pub fn read_package(self, path: &Path, command: &str, report: Report<'_>) -> Result<LocalArtifact, ProjectError> {
+    pub fn list_package(self, path: &Path, command: &str, report: Report<'_>) -> Result<PackageFiles, ProjectError> {
         let shown = path.display();
         let standalone = NextBuild::of_part(path, STANDALONE).filter(|_| self == Self::Next);
         if !path.is_dir() {
@@ -75,15 +71,7 @@ impl Adapter {
             let build = json!({ "builtAt": built_at, "folder": server_folder.to_string_lossy() });
             texts.push((format!("{FOLDER}/build.json"), build.to_string()));
         }
-
-        let convert_error = |error: io::Error| ProjectError::internal(format!("{shown}: {error}"));
-        let mut folders = Vec::new();
-        for (place, source) in sources {
-            let entries = PackageEntries::collect(&source).map_err(convert_error)?;
-            entries.report(report);
-            folders.push((place, entries));
-        }
-        LocalArtifact::new(path, combine_in_zip(&folders, &texts).map_err(convert_error)?)
+        PackageFiles::combine(path, &sources, texts, report)
     }
 }
 
@@ -99,9 +87,10 @@ fn check_command(command: &str, server: &Path) -> Result<(), ProjectError> {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, io::Cursor};
+    use std::fs;
 
     use super::*;
+    use crate::package::package_zip::FileSource;
 
     #[test]
     fn a_standalone_build_in_a_workspace_gets_its_static_files_beside_its_server() {
@@ -112,20 +101,21 @@ mod tests {
             fs::create_dir_all(project.join(name).parent().unwrap()).unwrap();
             fs::write(project.join(name), "").unwrap();
         }
-        let read = |command| Adapter::Next.read_package(&project.join(STANDALONE), command, &drop);
+        let read = |command| Adapter::Next.list_package(&project.join(STANDALONE), command, &drop);
         assert!(read("node server.js").unwrap_err().to_string().contains("\"node apps/web/server.js\""));
 
-        let mut zip = zip::ZipArchive::new(Cursor::new(read("node apps/web/server.js").unwrap().bytes)).unwrap();
-        let names: Vec<_> = (0..zip.len()).map(|at| zip.by_index(at).unwrap().name().unwrap().into_owned()).collect();
+        let files = read("node apps/web/server.js").unwrap().files;
+        let names: Vec<_> = files.iter().map(|file| file.name.as_str()).collect();
         let own: Vec<_> = names.iter().filter_map(|name| name.strip_prefix("apps/web/")).collect();
         assert_eq!(own, ["public/a.png", "server.js", "public/b.png", ".next/static/c.js"]);
-        let build = io::read_to_string(zip.by_name(&format!("{FOLDER}/build.json")).unwrap()).unwrap();
+        let build = files.iter().find(|file| file.name == format!("{FOLDER}/build.json")).unwrap();
+        let FileSource::Text(build) = &build.source else { panic!("{build:?}") };
         assert!(build.contains(r#""folder":"apps/web""#), "{build}");
     }
 
     #[test]
     fn a_missing_standalone_build_names_the_setting() {
-        let error = Adapter::Next.read_package(Path::new("/no/such/.next/standalone"), "", &drop).unwrap_err();
+        let error = Adapter::Next.list_package(Path::new("/no/such/.next/standalone"), "", &drop).unwrap_err();
         assert!(error.to_string().contains("output: \"standalone\""), "{error}");
     }
 }

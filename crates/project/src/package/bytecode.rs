@@ -1,16 +1,25 @@
 //! Keeps Python's bytecode valid in a package. A `.pyc` file names the time of its source, which a package does not
 //! keep. Packages never change, so bytecode that is valid now is marked as needing no check (PEP 552).
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
 
 /// The flags, the source's time and the source's size follow the first four bytes.
 const UNCHECKED: [u8; 12] = [1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 
+/// `a/b.py` for `a/__pycache__/b.cpython-312.pyc`.
+pub(super) fn find_source(path: &Path) -> Option<PathBuf> {
+    let module = path.file_name()?.to_str()?.strip_suffix(".pyc")?.split('.').next()?;
+    let folder = path.parent().filter(|folder| folder.ends_with("__pycache__"))?.parent()?;
+    Some(folder.join(format!("{module}.py")))
+}
+
 /// The marked content, if the file is bytecode that matches its source.
 pub(super) fn mark_unchecked(path: &Path) -> Option<Vec<u8>> {
-    let folder = path.parent().filter(|folder| folder.ends_with("__pycache__"))?.parent()?;
-    let module = path.file_name()?.to_str()?.strip_suffix(".pyc")?.split('.').next()?;
-    let source = fs::metadata(folder.join(format!("{module}.py"))).ok()?;
+    let source = fs::metadata(find_source(path)?).ok()?;
     let expected = [0, u32::try_from(source.mtime()).ok()?, u32::try_from(source.len()).ok()?].map(u32::to_le_bytes);
 
     let mut bytes = fs::read(path).ok()?;

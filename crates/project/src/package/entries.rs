@@ -1,7 +1,6 @@
 //! The files and links that a directory contributes to its package.
 
 use std::{
-    collections::BTreeSet,
     fs::{self, DirEntry},
     io,
     path::{Component, Path, PathBuf},
@@ -9,8 +8,10 @@ use std::{
 
 use super::{
     credentials::{self, CredentialPolicy},
+    file_stamp::FileStamp,
     ignore_rules::{Exclusion, IgnoreRules, Inclusion, OuterRules},
     inspection::warn_of_credentials,
+    package_zip::{FileSource, PackageFile},
 };
 use crate::{Note, Report, join_names};
 
@@ -39,6 +40,8 @@ pub(super) struct PackageEntry {
     pub(super) name: PathBuf,
     /// `None` for files. Relative to the folder of the link.
     pub(super) link_target: Option<String>,
+    /// For a link, the stamp of its target.
+    stamp: FileStamp,
 }
 
 impl PackageEntries {
@@ -54,23 +57,42 @@ impl PackageEntries {
         Ok(walk.package)
     }
 
+    /// The entries with their paths in a package that has the directory at `place`.
+    pub(super) fn into_files(self, place: &Path) -> io::Result<Vec<PackageFile>> {
+        let Self { root, entries, .. } = self;
+        let convert = |PackageEntry { name, link_target, stamp }| -> io::Result<PackageFile> {
+            let placed = place.join(&name).into_os_string().into_string();
+            let placed = placed.map_err(|_| io::Error::other(format!("the file name {name:?} is not UTF-8")))?;
+            let source = link_target.map_or_else(|| FileSource::Disk(root.join(&name), stamp), FileSource::Link);
+            Ok(PackageFile { name: placed, source })
+        };
+        entries.into_iter().map(convert).collect()
+    }
+
     /// Links whose target is left out would lead nowhere, and so would links to them.
     fn remove_dangling_links(&mut self) {
-        let mut count = 0;
-        while count != self.entries.len() {
-            count = self.entries.len();
-            let names: BTreeSet<PathBuf> = self.entries.iter().map(|entry| entry.name.clone()).collect();
-            let has_entry =
-                |path: &Path| names.range(path.to_owned()..).next().is_some_and(|name| name.starts_with(path));
-            self.entries.retain(|PackageEntry { name, link_target }| {
-                let Some(target) = link_target else { return true };
-                let is_packaged = resolve(name, Path::new(target)).is_some_and(|target| has_entry(&target));
-                if !is_packaged {
+        loop {
+            let mut dangling = Vec::new();
+            for (position, PackageEntry { name, link_target, .. }) in self.entries.iter().enumerate() {
+                let Some(target) = link_target else { continue };
+                if !resolve(name, Path::new(target)).is_some_and(|target| self.has_entry(&target)) {
                     self.skipped.push(format!("{} (a link to {target}, which is left out)", name.display()));
+                    dangling.push(position);
                 }
-                is_packaged
-            });
+            }
+            if dangling.is_empty() {
+                return;
+            }
+            for position in dangling.into_iter().rev() {
+                self.entries.remove(position);
+            }
         }
+    }
+
+    /// Whether an entry has this path, or is below it.
+    fn has_entry(&self, path: &Path) -> bool {
+        let next = self.entries.partition_point(|entry| entry.name.as_path() < path);
+        self.entries.get(next).is_some_and(|entry| entry.name.starts_with(path))
     }
 
     /// Says what is missing in the package and how to include it, and what may not belong there.
@@ -133,7 +155,7 @@ impl DirectoryWalk {
         self.parents.push(canonical);
         self.rules.enter(&path)?;
         let mut entries = fs::read_dir(&path)?.collect::<io::Result<Vec<_>>>()?;
-        entries.sort_by_key(DirEntry::file_name);
+        entries.sort_by_cached_key(DirEntry::file_name);
         for entry in entries {
             self.add_entry(&entry, directory.join(entry.file_name()))?;
         }
@@ -157,15 +179,15 @@ impl DirectoryWalk {
             return Ok(());
         }
         if is_link
-            && metadata.is_ok()
+            && let Ok(metadata) = &metadata
             && let Some(target) = self.target_in_package(&path, &name)
         {
-            self.package.entries.push(PackageEntry { name, link_target: Some(target) });
+            self.package.entries.push(PackageEntry { name, link_target: Some(target), stamp: FileStamp::of(metadata) });
             return Ok(());
         }
         match metadata {
             Ok(_) if is_directory => self.add_directory(&name)?,
-            Ok(metadata) if metadata.is_file() => self.add_file(&path, name),
+            Ok(metadata) if metadata.is_file() => self.add_file(entry, name, FileStamp::of(&metadata)),
             Ok(_) => self.skip(&name, "neither a file nor a directory"),
             Err(error) if is_link => self.skip(&name, &format!("a broken link: {error}")),
             Err(error) => return Err(error),
@@ -173,9 +195,10 @@ impl DirectoryWalk {
         Ok(())
     }
 
-    fn add_file(&mut self, path: &Path, name: PathBuf) {
+    fn add_file(&mut self, entry: &DirEntry, name: PathBuf, stamp: FileStamp) {
+        let path = &entry.path();
         let mut policy = credentials::classify_file(&name, path);
-        if policy.is_none() && path.is_symlink() {
+        if policy.is_none() && entry.file_type().is_ok_and(|kind| kind.is_symlink()) {
             // The copy hides the name of the link's target.
             let target = path.canonicalize().ok();
             policy = target.and_then(|target| credentials::classify_name(&target)).map(|_| CredentialPolicy::Warn);
@@ -191,7 +214,7 @@ impl DirectoryWalk {
         if self.outer_rules.lists(&self.canonical_root, &name) && self.rules.inclusion(path).is_none() {
             self.package.listed_above.push(name.display().to_string());
         }
-        self.package.entries.push(PackageEntry { name, link_target: None });
+        self.package.entries.push(PackageEntry { name, link_target: None, stamp });
     }
 
     /// The target of a link that can be kept, because it leads to another entry of the package. Other links are

@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     fs,
-    io::Cursor,
     path::{Path, PathBuf},
 };
 
@@ -12,7 +11,10 @@ use onrush_types::decode_text;
 use zip::ZipArchive;
 
 use super::{credentials, ignore_rules::DEPENDENCIES};
-use crate::{Note, Report, artifact::LocalArtifact};
+use crate::{
+    Note, Report,
+    artifact::{ArtifactContent, LocalArtifact},
+};
 
 /// Warns of packaged files that may hold credentials. Every one is named.
 pub(super) fn warn_of_credentials(subject: impl std::fmt::Display, names: &[String], remedy: &str, report: Report<'_>) {
@@ -25,8 +27,8 @@ pub(super) fn warn_of_credentials(subject: impl std::fmt::Display, names: &[Stri
 }
 
 /// The files of a zip that may hold credentials. Nodes report a damaged zip.
-pub(super) fn find_credentials_in_zip(bytes: &[u8]) -> Vec<String> {
-    let Ok(mut zip) = ZipArchive::new(Cursor::new(bytes)) else { return Vec::new() };
+pub(super) fn find_credentials_in_zip(artifact: &LocalArtifact) -> Vec<String> {
+    let Some(mut zip) = artifact.open().ok().and_then(|bytes| ZipArchive::new(bytes).ok()) else { return Vec::new() };
     let mut found = Vec::new();
     for index in 0..zip.len() {
         let Ok(file) = zip.by_index(index) else { continue };
@@ -115,10 +117,12 @@ pub fn list_distributions(artifact: &LocalArtifact) -> Vec<String> {
 
 /// Empty for code that is not a zip.
 fn read_names(artifact: &LocalArtifact) -> Vec<String> {
-    if !artifact.bytes.starts_with(super::ZIP_MAGIC) {
-        return Vec::new();
+    match &artifact.content {
+        ArtifactContent::Memory(_) => return artifact.parts.iter().flat_map(read_names).collect(),
+        ArtifactContent::Package(zip) => return zip.names().map(str::to_owned).collect(),
+        ArtifactContent::File(_) => {}
     }
-    let Ok(mut zip) = ZipArchive::new(Cursor::new(&artifact.bytes[..])) else { return Vec::new() };
+    let Some(mut zip) = artifact.open().ok().and_then(|bytes| ZipArchive::new(bytes).ok()) else { return Vec::new() };
     let names = (0..zip.len()).filter_map(|index| Some(zip.by_index_raw(index).ok()?.name().ok()?.into_owned()));
     names.filter(|name| !name.ends_with('/')).collect()
 }

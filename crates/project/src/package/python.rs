@@ -17,7 +17,7 @@ mod unused_lock; // compares requirements.txt with a lock beside it
 mod uv; // uv.lock, pylock.toml, sources and workspaces
 mod version; // version specifiers, and the version of Python
 
-use std::{fs, path::Path};
+use std::fs;
 
 pub(crate) use self::requirement::Requirement;
 pub use self::{build_environment::BuildEnvironment, project::PythonProject, version::VersionPin};
@@ -78,14 +78,14 @@ pub fn install_for_platform(
     let subject = format!("the dependencies of {}", plan.origin);
     let remedy = "They are packaged, because the libraries may need them";
     inspection::warn_of_credentials(subject, &inspection::find_credentials_in_zip(&zip), remedy, report);
-    LocalArtifact::new(&project.directory, zip).map(Some)
+    Ok(Some(zip))
 }
 
 /// A zip with only the command `python`, which Debian and many images lack. Dependencies bring their own.
 pub fn create_launcher(minor: u8) -> Result<LocalArtifact, ProjectError> {
     let folder = ScratchDirectory::new("python")?;
     scripts::write_launcher(&folder.path().join(SITE_PACKAGES), minor)?;
-    LocalArtifact::new(Path::new("python"), create_zip(PackageEntries::collect(folder.path())?)?)
+    Ok(create_zip(PackageEntries::collect(folder.path())?)?)
 }
 
 fn install_plan(
@@ -94,7 +94,7 @@ fn install_plan(
     target: &PythonTarget,
     entry: Option<CacheEntry>,
     report: Report<'_>,
-) -> Result<Vec<u8>, ProjectError> {
+) -> Result<LocalArtifact, ProjectError> {
     let folder = ScratchDirectory::new("python")?;
     let installed = folder.path().join(SITE_PACKAGES);
     fs::create_dir(&installed)?;

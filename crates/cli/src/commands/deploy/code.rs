@@ -1,32 +1,27 @@
 //! The code of a function: reads it from its source, and uploads what the cluster lacks.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::path::{Path, PathBuf};
 
-use futures::{StreamExt as _, future::ready, stream};
 use onrush_js_bundle::BundleOptions;
 use onrush_project::{
     artifact::{self, LocalArtifact},
     manifest::{AssetFolder, ManifestRoute},
     package::{
-        self,
+        self, PackageFiles,
         adapters::Adapter,
         assets::LocalSite,
         framework_site, inspection, node_modules,
         python::{self, PythonPlatform, PythonProject, VersionPin},
     },
 };
-use onrush_proto::v1::{
-    self, DescribePlatformRequest, FindMissingRequest, Platform, UploadHead, UploadRequest, upload_request::Part,
-};
+use onrush_proto::v1::{DescribePlatformRequest, Platform};
 use onrush_types::{
-    ArtifactRef, Code, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind, RuntimeName,
+    ArtifactRef, Code, Feature, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind,
+    RuntimeName,
 };
-use parking_lot::Mutex;
 use serde::Serialize;
 
+use super::upload::{find_missing, upload_local, upload_stream};
 use crate::{
     client::ApiClient,
     commands::CommandContext,
@@ -35,9 +30,6 @@ use crate::{
     output,
     progress::ProgressReporter,
 };
-
-/// Bytes per message of an upload.
-const CHUNK_BYTES: usize = 256 << 10;
 
 /// Where the code of a function is.
 pub(super) enum CodeSource<'a> {
@@ -63,15 +55,37 @@ struct SourceKey {
     bundle: BundleOptions,
 }
 
-fn cached<T: Clone>(
-    cache: &mut Vec<(SourceKey, T)>,
-    key: &SourceKey,
-    read: impl FnOnce() -> Result<T, CliError>,
-) -> Result<T, CliError> {
-    if let Some((_, known)) = cache.iter().find(|(known, _)| known == key) {
-        return Ok(known.clone());
+fn find_cached<T: Clone>(cache: &[(SourceKey, T)], key: &SourceKey) -> Option<T> {
+    cache.iter().find(|(known, _)| known == key).map(|(_, value)| value.clone())
+}
+
+/// Large code is split into parts, if all nodes can read them.
+async fn pack_code(context: &CommandContext, key: &SourceKey, command: &str) -> Result<LocalArtifact, CliError> {
+    let path = key.path.as_path();
+    let report = &output::print_note;
+    let files = match (key.runtime.kind(), key.adapter) {
+        (RuntimeKind::Static, _) => return Err(CliError::bad_request("runtime = \"static\" needs `assets`")),
+        (RuntimeKind::Wasm, _) => return Ok(artifact::read(path)?),
+        (RuntimeKind::Js, _) => {
+            let bundle = artifact::bundle(path, &key.bundle, report)?;
+            return Ok(if bundle.is_large() && supports_parts(context).await? {
+                bundle.split_bundle()
+            } else {
+                bundle
+            });
+        }
+        (RuntimeKind::Process, Some(adapter)) => adapter.list_package(path, command, report)?,
+        (RuntimeKind::Process, None) if path.is_dir() => PackageFiles::list(path, key.needs_bootstrap, report)?,
+        (RuntimeKind::Process, None) => return Ok(package::read_zip(path, report)?),
+    };
+    if key.runtime.managed().is_some_and(|managed| managed.language == Language::Node) {
+        node_modules::check(path, report)?;
     }
-    read().inspect(|value| cache.push((key.clone(), value.clone())))
+    Ok(if files.is_large() && supports_parts(context).await? { files.pack_in_parts()? } else { files.pack()? })
+}
+
+async fn supports_parts(context: &CommandContext) -> Result<bool, CliError> {
+    Ok(describe_platform(context, None).await?.level >= u32::from(Feature::SafeDefaults.since().0))
 }
 
 /// Older nodes cannot read an archive that has its ignore rules, or `function-gets-navigations`.
@@ -80,7 +94,7 @@ async fn read_site(context: &CommandContext, folder: &AssetFolder, code: Option<
     let gives_navigations = folder.options.function_gets_navigations;
     if !site.source.ignored.is_empty() || gives_navigations {
         let level = context.connect().await?.brief_status().await?.level;
-        if level < u32::from(onrush_types::Feature::SafeDefaults.since().0) {
+        if level < u32::from(Feature::SafeDefaults.since().0) {
             site.source.ignored.clear();
             if gives_navigations {
                 let why = "assets: `function-gets-navigations`, which Wrangler's compatibility dates before 2025-04-01 \
@@ -183,22 +197,15 @@ impl FunctionToDeploy {
         cache: &mut SourceCache,
     ) -> Result<Self, CliError> {
         let (path, runtime) = (key.path.as_path(), key.runtime);
-        let code = cached(&mut cache.code, &key, || match runtime.kind() {
-            RuntimeKind::Wasm => Ok(artifact::read(path)?),
-            RuntimeKind::Js => Ok(artifact::bundle(path, &key.bundle, &output::print_note)?),
-            RuntimeKind::Static => Err(CliError::bad_request("runtime = \"static\" needs `assets`")),
-            RuntimeKind::Process => {
-                let command = settings.command.as_deref().unwrap_or_default();
-                let package = match key.adapter {
-                    Some(adapter) => adapter.read_package(path, command, &output::print_note)?,
-                    None => package::read(path, key.needs_bootstrap, &output::print_note)?,
-                };
-                if runtime.managed().is_some_and(|managed| managed.language == Language::Node) {
-                    node_modules::check(path, &output::print_note)?;
-                }
-                Ok(package)
+        let code = match find_cached(&cache.code, &key) {
+            Some(code) => code,
+            None => {
+                let code = pack_code(context, &key, settings.command.as_deref().unwrap_or_default()).await?;
+                check_size_of_parts(context, &name, &code).await?;
+                cache.code.push((key.clone(), code.clone()));
+                code
             }
-        })?;
+        };
         if let Some(why) = &code.why_v8 {
             output::print_note(format_args!("note: {name} runs on the engine v8, because {why}"));
             settings.engine = Some(code.engine);
@@ -218,8 +225,14 @@ impl FunctionToDeploy {
                 if chosen == runtime.managed() { platform } else { describe_platform(context, chosen).await? };
             let Platform { architecture, python_version, c_library, .. } = &platform;
             let platform = PythonPlatform { architecture, version: python_version, c_library };
-            let install = || Ok(python::install_for_platform(&project, minor, platform, &output::print_note)?);
-            let mut dependencies = cached(&mut cache.dependencies, &key, install)?;
+            let mut dependencies = match find_cached(&cache.dependencies, &key) {
+                Some(dependencies) => dependencies,
+                None => {
+                    let installed = python::install_for_platform(&project, minor, platform, &output::print_note)?;
+                    cache.dependencies.push((key.clone(), installed.clone()));
+                    installed
+                }
+            };
             if dependencies.is_none() && function.spec.process.command.is_some() {
                 dependencies = Some(python::create_launcher(minor)?);
             }
@@ -294,7 +307,7 @@ impl FunctionToDeploy {
             spec if spec.pictures.is_some() => "`pictures`",
             _ => return Ok(()),
         };
-        let needed = onrush_types::Feature::SafeDefaults.since();
+        let needed = Feature::SafeDefaults.since();
         if client.brief_status().await?.level >= u32::from(needed.0) {
             return Ok(());
         }
@@ -313,29 +326,34 @@ impl FunctionToDeploy {
         uploaded: &mut Vec<ArtifactRef>,
     ) -> Result<(), CliError> {
         self.check_cluster_version(client).await?;
-        let mut artifacts: Vec<_> = self.spec.artifacts().filter(|artifact| !uploaded.contains(artifact)).collect();
+        let parts = self.files.iter().flat_map(|file| &file.parts).map(|part| part.id);
+        let artifacts: Vec<_> = self.spec.artifacts().chain(parts).filter(|it| !uploaded.contains(it)).collect();
         uploaded.extend(&artifacts);
-        if self.spec.artifacts().count() > 1 || self.site.is_some() {
-            artifacts = find_missing(client, &artifacts).await?;
-        }
-        for artifact in artifacts {
-            progress.start_upload(&self.name.to_string(), &self.describe_part(artifact), artifact.size);
-            let on_sent = progress.upload_counter();
-            let mut files = self.files.iter().chain(self.site.as_ref().map(|site| &site.archive));
-            if let Some(LocalArtifact { bytes, id, .. }) = files.find(|file| file.id == artifact) {
-                client.upload(bytes.clone(), id.digest, on_sent).await?;
-            } else if let Some(image) = &self.image {
-                let uploaded = upload_stream(client, artifact, image.source.read(artifact).await?, on_sent).await;
-                let about = format!(
-                    "{}: {}",
-                    image.source.image.reference,
-                    self.describe_part(artifact).trim_end_matches(", ")
-                );
-                uploaded.map_err(|error| match error {
-                    CliError::Failed { code, message } => CliError::new(code, format!("{about}: {message}")),
-                    other => other,
-                })?;
+        let mut missing = find_missing(client, &artifacts).await?;
+
+        let name = self.name.to_string();
+        for file in self.files.iter().chain(self.site.as_ref().map(|site| &site.archive)) {
+            let mut needed: Vec<_> = file.parts.iter().chain([file]).collect();
+            needed.retain(|part| missing.extract_if(.., |artifact| *artifact == part.id).count() > 0);
+            if !needed.is_empty() {
+                let size = needed.iter().map(|part| part.id.size).sum();
+                progress.start_upload(&name, &self.describe_part(file.id), size);
             }
+            for part in needed {
+                upload_local(client, part, progress.upload_counter()).await?;
+            }
+        }
+
+        let Some(image) = &self.image else { return Ok(()) };
+        for artifact in missing {
+            let part = self.describe_part(artifact);
+            progress.start_upload(&name, &part, artifact.size);
+            let bytes = image.source.read(artifact).await?;
+            let about = format!("{}: {}", image.source.image.reference, part.trim_end_matches(", "));
+            upload_stream(client, artifact, bytes, progress.upload_counter()).await.map_err(|error| match error {
+                CliError::Failed { code, message } => CliError::new(code, format!("{about}: {message}")),
+                other => other,
+            })?;
         }
         Ok(())
     }
@@ -359,6 +377,25 @@ async fn describe_platform(context: &CommandContext, runtime: Option<ManagedRunt
     Ok(context.connect().await?.functions().describe_platform(request).await?.into_inner())
 }
 
+/// Before the upload, a node knows only the size of their index.
+async fn check_size_of_parts(
+    context: &CommandContext,
+    name: &FunctionName,
+    code: &LocalArtifact,
+) -> Result<(), CliError> {
+    if code.parts.is_empty() {
+        return Ok(());
+    }
+    let size: u64 = code.parts.iter().map(|part| part.id.size).sum();
+    let limit = describe_platform(context, None).await?.max_artifact_bytes;
+    if size <= limit {
+        return Ok(());
+    }
+    let [size, limit] = [size, limit].map(output::format_bytes);
+    let why = format!("{name}: its code has {size}; the limit is {limit} ([tune.artifacts] max-artifact)");
+    Err(CliError::new(Code::TooLarge, why))
+}
+
 /// Refuses before the first layer is uploaded.
 fn check_layer_sizes(image: &LocalImage, platform: &Platform) -> Result<(), CliError> {
     let image = &image.source.image;
@@ -370,42 +407,4 @@ fn check_layer_sizes(image: &LocalImage, platform: &Platform) -> Result<(), CliE
         output::format_bytes(platform.max_artifact_bytes)
     );
     Err(CliError::new(Code::TooLarge, why))
-}
-
-/// Each missing artifact once.
-async fn find_missing(client: &ApiClient, artifacts: &[ArtifactRef]) -> Result<Vec<ArtifactRef>, CliError> {
-    let to_wire = |artifact: &ArtifactRef| v1::Artifact { digest: artifact.digest.to_string(), size: artifact.size };
-    let request = FindMissingRequest { artifacts: artifacts.iter().map(to_wire).collect() };
-    let missing = client.functions().find_missing(request).await?.into_inner().artifacts;
-    let is_first = |index: usize| !artifacts[..index].contains(&artifacts[index]);
-    let indices =
-        (0..artifacts.len()).filter(|index| is_first(*index) && missing.contains(&to_wire(&artifacts[*index])));
-    Ok(indices.map(|index| artifacts[index]).collect())
-}
-
-async fn upload_stream(
-    client: &ApiClient,
-    artifact: ArtifactRef,
-    bytes: onrush_image::BlobStream,
-    on_sent: impl Fn(u64) + Send + 'static,
-) -> Result<(), CliError> {
-    // A request of gRPC can only end, not fail.
-    let read_error = Arc::new(Mutex::new(None));
-    let failed = Arc::clone(&read_error);
-    let chunks = bytes.scan((), move |(), chunk| ready(chunk.map_err(|error| *failed.lock() = Some(error)).ok()));
-    let parts = chunks.flat_map(move |chunk| {
-        on_sent(chunk.len() as u64);
-        stream::iter(chunk.chunks(CHUNK_BYTES).map(|part| Part::Data(chunk.slice_ref(part))).collect::<Vec<_>>())
-    });
-    let head = Part::Head(UploadHead { digest: artifact.digest.to_string(), size: artifact.size });
-    let messages = stream::iter([head]).chain(parts).map(|part| UploadRequest { part: Some(part) });
-
-    let uploaded = client.functions().upload(messages.boxed()).await;
-    let read_error = read_error.lock().take();
-    match read_error {
-        Some(error) => {
-            Err(CliError::new(Code::Unavailable, format!("cannot read it: {error}; deploy again to continue")))
-        }
-        None => Ok(uploaded.map(drop)?),
-    }
 }

@@ -3,7 +3,7 @@
 use std::{
     env,
     fs::{self, File},
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
@@ -16,16 +16,27 @@ use super::{
     PythonTarget,
     plan::{InstallPlan, find_local_path},
 };
-use crate::user_folders::find_user_folder;
+use crate::{
+    ProjectError,
+    artifact::{ArtifactContent, LocalArtifact, identify},
+    local_cache::LocalCache,
+    user_folders::find_user_folder,
+};
 
 /// Raise it when the same inputs give another zip.
 const FORMAT: u8 = 4;
 
+/// The limit of all zips together.
+const CACHE_BYTES: u64 = 4 << 30;
+
 /// The place of a zip in the cache. The file has the zip, followed by its SHA-256.
-pub(super) struct CacheEntry(PathBuf);
+pub(super) struct CacheEntry {
+    cache: LocalCache,
+    name: String,
+}
 
 impl CacheEntry {
-    /// None if there is no cache, or if an input cannot be read.
+    /// None if an input cannot be read.
     pub(super) fn find(project: &Path, plan: &InstallPlan, target: &PythonTarget) -> Option<Self> {
         if plan.has_unknown_inputs {
             return None;
@@ -52,8 +63,8 @@ impl CacheEntry {
         }
 
         let digest = Digest(hasher.finalize().into());
-        let name = format!("onrush/dependencies/python3.{}-{}-{digest}.{FORMAT}.zip", target.minor, target.machine);
-        Some(Self(find_user_folder("XDG_CACHE_HOME", ".cache")?.join(name)))
+        let name = format!("python3.{}-{}-{digest}.{FORMAT}.zip", target.minor, target.machine);
+        Some(Self { cache: LocalCache::of_user("dependencies", CACHE_BYTES), name })
     }
 
     /// A file name that differs if any input differs.
@@ -62,19 +73,20 @@ impl CacheEntry {
     }
 
     /// None if the file is missing or damaged.
-    pub(super) fn read(&self) -> Option<Vec<u8>> {
-        let mut zip = fs::read(&self.0).ok()?;
-        let checksum = zip.split_off(zip.len().checked_sub(Sha256::output_size())?);
-        (Sha256::digest(&zip)[..] == checksum).then_some(zip)
+    pub(super) fn read(&self) -> Option<LocalArtifact> {
+        let path = self.cache.find(&self.name)?;
+        let mut file = File::open(&path).ok()?;
+        let mut checksum = Digest([0; 32]);
+        let size = file.metadata().ok()?.len().checked_sub(checksum.0.len() as u64)?;
+        let id = identify(file.by_ref().take(size)).ok()?;
+        file.read_exact(&mut checksum.0).ok()?;
+        (id.digest == checksum).then(|| LocalArtifact::with_content(id, ArtifactContent::File(path)))
     }
 
-    pub(super) fn store(&self, zip: &[u8]) -> io::Result<()> {
-        let folder = self.0.parent().unwrap_or(&self.0);
-        fs::create_dir_all(folder)?;
-        let mut file = tempfile::NamedTempFile::new_in(folder)?;
-        file.write_all(zip)?;
-        file.write_all(&Sha256::digest(zip))?;
-        file.persist(&self.0).map(drop).map_err(Into::into)
+    pub(super) fn store(&self, zip: &LocalArtifact) -> Result<(), ProjectError> {
+        self.cache.store(&self.name, zip.open()?.chain(zip.id.digest.0.as_slice()))?;
+        self.cache.trim();
+        Ok(())
     }
 }
 

@@ -1,0 +1,120 @@
+//! Folders in the user's cache, in which deploys keep results for later ones. Each has a limit, beyond which the files
+//! that were used least recently are deleted. A deploy also works without them.
+
+use std::{
+    cmp::Reverse,
+    fs::{self, File},
+    io::{self, Read},
+    path::PathBuf,
+    time::SystemTime,
+};
+
+use onrush_types::{ArtifactRef, Digest};
+use tempfile::NamedTempFile;
+
+use crate::find_user_folder;
+
+/// What the smallest file takes on a disk.
+const BLOCK_BYTES: u64 = 4 << 10;
+
+/// A folder with files that can be deleted at any time.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalCache {
+    /// `None` for a user without a home directory.
+    folder: Option<PathBuf>,
+    max_bytes: u64,
+}
+
+impl LocalCache {
+    /// The folder `~/.cache/onrush/NAME`.
+    pub(crate) fn of_user(name: &str, max_bytes: u64) -> Self {
+        Self::new(find_user_folder("XDG_CACHE_HOME", ".cache").map(|home| home.join("onrush").join(name)), max_bytes)
+    }
+
+    pub(crate) const fn new(folder: Option<PathBuf>, max_bytes: u64) -> Self {
+        Self { folder, max_bytes }
+    }
+
+    /// The path of a file, which counts as used now.
+    pub(crate) fn find(&self, name: &str) -> Option<PathBuf> {
+        let path = self.folder.as_ref()?.join(name);
+        // A read-only cache is still of use.
+        File::open(&path).ok()?.set_modified(SystemTime::now()).ok();
+        Some(path)
+    }
+
+    /// Other commands see either all of the file, or none of it. Call [`Self::trim`] after the last one.
+    pub(crate) fn store(&self, name: &str, mut content: impl Read) -> io::Result<()> {
+        let Some(folder) = &self.folder else { return Ok(()) };
+        fs::create_dir_all(folder)?;
+        let mut file = NamedTempFile::new_in(folder)?;
+        io::copy(&mut content, file.as_file_mut())?;
+        file.persist(folder.join(name)).map(drop).map_err(Into::into)
+    }
+
+    /// The artifact that the inputs with the digest `key` have resulted in.
+    pub(crate) fn find_id(&self, key: Digest) -> Option<ArtifactRef> {
+        serde_json::from_slice(&fs::read(self.find(&key.to_string())?).ok()?).ok()
+    }
+
+    /// After a failure, the next deploy creates the artifact again.
+    pub(crate) fn store_id(&self, key: Digest, id: ArtifactRef) {
+        if let Ok(record) = serde_json::to_vec(&id) {
+            self.store(&key.to_string(), record.as_slice()).ok();
+        }
+    }
+
+    pub(crate) fn remove_id(&self, key: Digest) {
+        if let Some(folder) = &self.folder {
+            fs::remove_file(folder.join(key.to_string())).ok();
+        }
+    }
+
+    /// Deletes the files beyond the limit, but not the last one that was used.
+    pub(crate) fn trim(&self) {
+        let Some(entries) = self.folder.as_ref().and_then(|folder| fs::read_dir(folder).ok()) else { return };
+        let mut files: Vec<_> = entries.flatten().filter_map(|it| Some((it.path(), it.metadata().ok()?))).collect();
+        files.sort_by_cached_key(|(_, metadata)| Reverse(metadata.modified().ok()));
+
+        let mut bytes = 0;
+        for (position, (path, metadata)) in files.iter().enumerate() {
+            bytes += metadata.len().max(BLOCK_BYTES);
+            if bytes > self.max_bytes && position > 0 {
+                fs::remove_file(path).ok();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn the_files_that_were_used_least_recently_are_deleted() {
+        let home = tempfile::tempdir().unwrap();
+        let cache = LocalCache::new(Some(home.path().to_owned()), 2 * BLOCK_BYTES);
+        for (name, seconds) in [("a", 1), ("b", 2), ("c", 3)] {
+            cache.store(name, name.as_bytes()).unwrap();
+            let time = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+            File::open(home.path().join(name)).unwrap().set_modified(time).unwrap();
+        }
+        cache.find("a").unwrap();
+        cache.trim();
+        assert_eq!(["a", "b", "c"].map(|name| cache.find(name).is_some()), [true, false, true]);
+    }
+
+    #[test]
+    fn a_damaged_record_counts_as_missing() {
+        let home = tempfile::tempdir().unwrap();
+        let cache = LocalCache::new(Some(home.path().to_owned()), BLOCK_BYTES);
+        let key = Digest([1; 32]);
+        let id = ArtifactRef { digest: Digest([2; 32]), size: 3 };
+        cache.store_id(key, id);
+        assert_eq!(cache.find_id(key), Some(id));
+        fs::write(home.path().join(key.to_string()), "{").unwrap();
+        assert_eq!(cache.find_id(key), None);
+    }
+}
