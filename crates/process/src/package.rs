@@ -5,6 +5,7 @@
 
 mod bytecode; // keeps Python's bytecode valid
 mod links; // symbolic links
+mod parts; // joins the parts of a large package
 
 use std::{
     collections::HashMap,
@@ -16,6 +17,8 @@ use std::{
         fs::{PermissionsExt, chown},
     },
     path::{Component, Path, PathBuf},
+    sync::Arc,
+    time::SystemTime,
 };
 
 use onrush_runtime::PrepareError;
@@ -23,6 +26,7 @@ use onrush_system::DiskSpace;
 use tempfile::TempDir;
 use zip::{ZipArchive, read::ZipFile, result::ZipError};
 
+pub(crate) use self::parts::PackageJoin;
 use self::{bytecode::PythonFiles, links::PackageLinks};
 use crate::{Config, version_files::delete_in_background};
 
@@ -78,9 +82,29 @@ pub(crate) struct UnpackedPackage {
     /// The names of external extensions.
     pub(crate) extensions: Vec<String>,
     pub(crate) has_java: bool,
+    /// The size of all files.
+    bytes: u64,
+    /// How many folders it has, if it is a single zip.
+    folders: u64,
+    /// No file has a later time.
+    unpacked_at: SystemTime,
+    /// What it was joined from, which is kept for the next version.
+    parts: Vec<Arc<Self>>,
 }
 
 impl UnpackedPackage {
+    fn new(folder: TempDir) -> Self {
+        Self {
+            folder: Some(folder),
+            extensions: Vec::new(),
+            has_java: false,
+            bytes: 0,
+            folders: 0,
+            unpacked_at: SystemTime::now(),
+            parts: Vec::new(),
+        }
+    }
+
     /// The folder with the files.
     pub(crate) fn root(&self) -> &Path {
         self.folder.as_ref().map_or(Path::new(""), TempDir::path)
@@ -101,6 +125,7 @@ struct CheckedEntries {
     bytes: u64,
     /// Files, links and folders.
     inodes: u64,
+    folders: u64,
 }
 
 /// An open zip.
@@ -137,7 +162,7 @@ impl<'c> PackageArchive<'c> {
     }
 
     fn check_entries(&mut self) -> Result<CheckedEntries, PrepareError> {
-        let max_files = self.config.unpacked_files;
+        let limits = PackageLimits(self.config);
         let mut bytes = 0_u64;
         let mut files = 0;
         let mut folders = FolderCounter::default();
@@ -148,11 +173,7 @@ impl<'c> PackageArchive<'c> {
             let PackageEntry { path, kind } = PackageEntry::new(&entry)?;
             files += usize::from(kind != EntryKind::Folder);
             folders.add(if kind == EntryKind::Folder { Some(path.as_path()) } else { path.parent() });
-            if files + folders.count() > max_files {
-                let why =
-                    format!("the package has too many files and folders; the limit is {max_files} (unpacked-files)");
-                return Err(PrepareError::Unfit(why));
-            }
+            limits.check_count(files + folders.count())?;
             bytes = bytes.saturating_add(entry.size());
             has_bootstrap |= path == Path::new(BOOTSTRAP) && kind != EntryKind::Folder;
             match kind {
@@ -166,18 +187,86 @@ impl<'c> PackageArchive<'c> {
                 EntryKind::File | EntryKind::Folder => {}
             }
         }
-        self.check_size(bytes)?;
+        limits.check_size(bytes)?;
         links.check(&folders)?;
-        if has_bootstrap || !self.needs_bootstrap {
-            return Ok(CheckedEntries { links, bytes, inodes: (files + folders.count()) as u64 });
+        if self.needs_bootstrap && !has_bootstrap {
+            return Err(missing_bootstrap());
         }
-        let why = format!("the package has no file {BOOTSTRAP:?} at its top; add that program, or set `command`");
+        let folders = folders.count() as u64;
+        Ok(CheckedEntries { links, bytes, inodes: files as u64 + folders, folders })
+    }
+
+    /// Unpacks the package into a new folder below `parent`. After an error nothing is left of it.
+    pub(crate) fn unpack(mut self, parent: &Path) -> Result<UnpackedPackage, PrepareError> {
+        let limits = PackageLimits(self.config);
+        let CheckedEntries { links, bytes, inodes, folders } = self.check_entries()?;
+        limits.check_disk(DiskSpace::of(parent), bytes, inodes)?;
+        let root = tempfile::Builder::new().prefix("program-").tempdir_in(parent).map_err(cannot_unpack)?;
+        let mut written = 0;
+        let mut extensions = Vec::new();
+        let mut has_java = false;
+        let mut python = PythonFiles::default();
+        for index in 0..self.zip.len() {
+            let bytes_left = self.config.unpacked_bytes - written;
+            let mut entry = self.zip.by_index(index).map_err(damaged)?;
+            let PackageEntry { path, kind } = PackageEntry::new(&entry)?;
+            match kind {
+                EntryKind::Link => continue,
+                EntryKind::Folder => {
+                    create_folders(root.path(), &path, self.access).map_err(cannot_unpack)?;
+                    continue;
+                }
+                EntryKind::File => {}
+            }
+            if let Some(folder) = path.parent() {
+                create_folders(root.path(), folder, self.access).map_err(cannot_unpack)?;
+            }
+            extensions.extend(extension_name(&path));
+            has_java |= path.extension().is_some_and(|it| ["class", "jar", "war"].iter().any(|known| it == *known));
+            python.add(&path, &entry);
+            let is_executable = is_started(&path) || entry.unix_mode().unwrap_or(0) & 0o111 != 0;
+            let mut file = File::create(root.path().join(&path)).map_err(cannot_unpack)?;
+            written +=
+                io::copy(&mut (&mut entry).take(bytes_left + 1), &mut file).map_err(|error| damaged(error.into()))?;
+            drop(entry);
+            limits.check_size(written)?;
+            let mode = if is_executable { 0o555 } else { 0o444 };
+            self.access.apply(&root.path().join(&path), mode).map_err(cannot_unpack)?;
+        }
+        python.restore_times(root.path()).map_err(cannot_unpack)?;
+        let links = links.create(root.path(), self.access).map_err(cannot_unpack)?;
+        let linked_files = links.iter().filter(|path| root.path().join(path).is_file());
+        extensions.extend(linked_files.filter_map(|path| extension_name(path)));
+        Ok(UnpackedPackage {
+            folder: Some(root),
+            extensions,
+            has_java,
+            bytes: written,
+            folders,
+            unpacked_at: SystemTime::now(),
+            parts: Vec::new(),
+        })
+    }
+}
+
+/// The limits of a node for one package.
+#[derive(Clone, Copy)]
+struct PackageLimits<'c>(&'c Config);
+
+impl PackageLimits<'_> {
+    /// `count` includes links and folders.
+    fn check_count(self, count: usize) -> Result<(), PrepareError> {
+        let max_files = self.0.unpacked_files;
+        if count <= max_files {
+            return Ok(());
+        }
+        let why = format!("the package has too many files and folders; the limit is {max_files} (unpacked-files)");
         Err(PrepareError::Unfit(why))
     }
 
     /// Called again with the real size while unpacking, because sizes in a zip may be wrong.
-    fn check_size(&self, bytes: u64) -> Result<(), PrepareError> {
-        let max_bytes = self.config.unpacked_bytes;
+    fn check_size(self, bytes: u64) -> Result<(), PrepareError> {
+        let max_bytes = self.0.unpacked_bytes;
         if bytes <= max_bytes {
             return Ok(());
         }
@@ -190,14 +279,14 @@ impl<'c> PackageArchive<'c> {
     }
 
     /// Refuses to unpack into the space that the catalog needs.
-    fn check_disk(&self, space: Option<DiskSpace>, bytes: u64, inodes: u64) -> Result<(), PrepareError> {
-        if inodes >= self.config.disk_reserve.spare_files(space) {
+    fn check_disk(self, space: Option<DiskSpace>, bytes: u64, inodes: u64) -> Result<(), PrepareError> {
+        if inodes >= self.0.disk_reserve.spare_files(space) {
             return Err(PrepareError::Failed(format!(
                 "the package has {inodes} files and folders, and this node's disk has too few inodes: the rest is for \
                  the catalog. Delete objects or functions, or enlarge the disk"
             )));
         }
-        if self.config.disk_reserve.allows(space, bytes) {
+        if self.0.disk_reserve.allows(space, bytes) {
             return Ok(());
         }
         let why = format!(
@@ -206,50 +295,6 @@ impl<'c> PackageArchive<'c> {
             bytes >> 20
         );
         Err(PrepareError::Failed(why))
-    }
-
-    /// Unpacks the package into a new folder below `parent`. After an error nothing is left of it.
-    pub(crate) fn unpack(mut self, parent: &Path) -> Result<UnpackedPackage, PrepareError> {
-        let failed = |error: io::Error| PrepareError::Failed(format!("cannot unpack the package: {error}"));
-        let CheckedEntries { links, bytes, inodes } = self.check_entries()?;
-        self.check_disk(DiskSpace::of(parent), bytes, inodes)?;
-        let root = tempfile::Builder::new().prefix("program-").tempdir_in(parent).map_err(failed)?;
-        let mut written = 0;
-        let mut extensions = Vec::new();
-        let mut has_java = false;
-        let mut python = PythonFiles::default();
-        for index in 0..self.zip.len() {
-            let bytes_left = self.config.unpacked_bytes - written;
-            let mut entry = self.zip.by_index(index).map_err(damaged)?;
-            let PackageEntry { path, kind } = PackageEntry::new(&entry)?;
-            match kind {
-                EntryKind::Link => continue,
-                EntryKind::Folder => {
-                    create_folders(root.path(), &path, self.access).map_err(failed)?;
-                    continue;
-                }
-                EntryKind::File => {}
-            }
-            if let Some(folder) = path.parent() {
-                create_folders(root.path(), folder, self.access).map_err(failed)?;
-            }
-            extensions.extend(extension_name(&path));
-            has_java |= path.extension().is_some_and(|it| ["class", "jar", "war"].iter().any(|known| it == *known));
-            python.add(&path, &entry);
-            let is_executable = is_started(&path) || entry.unix_mode().unwrap_or(0) & 0o111 != 0;
-            let mut file = File::create(root.path().join(&path)).map_err(failed)?;
-            written +=
-                io::copy(&mut (&mut entry).take(bytes_left + 1), &mut file).map_err(|error| damaged(error.into()))?;
-            drop(entry);
-            self.check_size(written)?;
-            let mode = if is_executable { 0o555 } else { 0o444 };
-            self.access.apply(&root.path().join(&path), mode).map_err(failed)?;
-        }
-        python.restore_times(root.path()).map_err(failed)?;
-        let links = links.create(root.path(), self.access).map_err(failed)?;
-        let linked_files = links.iter().filter(|path| root.path().join(path).is_file());
-        extensions.extend(linked_files.filter_map(|path| extension_name(path)));
-        Ok(UnpackedPackage { folder: Some(root), extensions, has_java })
     }
 }
 
@@ -369,6 +414,16 @@ impl PackageEntry {
         };
         Ok(Self { path: path.components().filter(|part| matches!(part, Component::Normal(_))).collect(), kind })
     }
+}
+
+fn missing_bootstrap() -> PrepareError {
+    let why = format!("the package has no file {BOOTSTRAP:?} at its top; add that program, or set `command`");
+    PrepareError::Unfit(why)
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "for map_err")]
+fn cannot_unpack(error: io::Error) -> PrepareError {
+    PrepareError::Failed(format!("cannot unpack the package: {error}"))
 }
 
 fn refuse(name: &str, why: &str) -> PrepareError {

@@ -41,6 +41,14 @@ impl<T> UnpackCache<T> {
         }
     }
 
+    /// Drops the copy of an artifact if it must not be used again. Its users keep it. Blocks.
+    pub(crate) fn discard_if(&self, digest: Digest, is_unusable: impl FnOnce(&T) -> bool) {
+        let slot = self.0.lock().get(&digest).map(|entry| Arc::clone(&entry.slot));
+        if let Some(slot) = slot {
+            slot.lock().take_if(|unpacked| is_unusable(unpacked));
+        }
+    }
+
     /// All copies, except those that are being unpacked.
     pub(crate) fn list(&self) -> Vec<(Digest, Arc<T>)> {
         let entries = self.0.lock();

@@ -12,14 +12,14 @@ use std::{
 use onrush_image::{FileTree, ImageAccount, ImageConfig, ImageError, LayerLimits, UnpackedLayer, host_architecture};
 use onrush_runtime::{Artifact, PrepareError};
 use onrush_system::DiskSpace;
-use onrush_types::{ArtifactRef, ImageRef};
+use onrush_types::{ArtifactRef, Digest, ImageRef};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::{
     Config,
     confine::{Confinement, SandboxFiles, SandboxImage, WritablePaths, network_files},
-    package::{PackageAccess, PackageArchive, UnpackedPackage},
+    package::{PackageAccess, PackageArchive, PackageJoin, UnpackedPackage},
     scratch,
     script::PreparedScript,
     server_ports::ServerPorts,
@@ -33,10 +33,19 @@ pub(crate) struct UnpackFolder {
     /// Has the layers from before the last stop, named by their digests.
     kept_layers: PathBuf,
     config: Arc<Config>,
-    packages: UnpackCache<UnpackedPackage>,
+    packages: PackageCaches,
     /// Their files have other permissions.
-    writable_packages: UnpackCache<UnpackedPackage>,
+    writable_packages: PackageCaches,
     layers: UnpackCache<UnpackedLayer>,
+}
+
+/// The packages whose files have the same permissions.
+#[derive(Default)]
+struct PackageCaches {
+    zips: UnpackCache<UnpackedPackage>,
+    /// By the digests of their indexes. They are apart, because having an index is no proof of having its parts: an
+    /// index that is deployed in the place of a zip must not lead to them.
+    joined: UnpackCache<UnpackedPackage>,
 }
 
 /// Kept until the last process of the version has ended.
@@ -113,8 +122,8 @@ impl UnpackFolder {
             path,
             kept_layers,
             config,
-            packages: UnpackCache::default(),
-            writable_packages: UnpackCache::default(),
+            packages: PackageCaches::default(),
+            writable_packages: PackageCaches::default(),
             layers: UnpackCache::default(),
         }
     }
@@ -139,8 +148,10 @@ impl UnpackFolder {
 
     /// Deletes what no version has used for this long.
     pub(crate) fn delete_unused(&self, unused_for: Duration) {
-        drop(self.packages.take_unused(unused_for));
-        drop(self.writable_packages.take_unused(unused_for));
+        for packages in [&self.packages, &self.writable_packages] {
+            drop(packages.joined.take_unused(unused_for));
+            drop(packages.zips.take_unused(unused_for));
+        }
         let layers = self.layers.take_unused(unused_for);
         if !layers.is_empty() {
             delete_in_background(layers);
@@ -151,21 +162,11 @@ impl UnpackFolder {
     pub(crate) fn unpack(&self, artifact: &Artifact, confinement: &Confinement) -> Result<VersionFiles, PrepareError> {
         let process = &artifact.spec.process;
         let owner = confinement.shared_owner();
-        let unpack_zip = |digest, path: &Path, needs_bootstrap, access: PackageAccess| {
-            let cache = if access == PackageAccess::ReadOnly { &self.packages } else { &self.writable_packages };
-            cache.get_or_unpack(digest, || {
-                let archive = PackageArchive::open(path, &self.config)?;
-                archive.needing_bootstrap(needs_bootstrap).with_access(access).unpack(&self.path)
-            })
-        };
-
-        let needs_bootstrap = process.command.is_none() && process.handler.is_none();
         let has_scratch = process.scratch.as_ref().is_some_and(|paths| !paths.is_empty());
         let may_write = process.http || process.container || has_scratch;
         let is_writable = may_write && confinement.has_sandbox();
         let access = if is_writable { PackageAccess::Writable { owner } } else { PackageAccess::ReadOnly };
-        let package =
-            (!artifact.spec.is_image()).then(|| unpack_zip(artifact.digest, &artifact.path, needs_bootstrap, access));
+        let package = (!artifact.spec.is_image()).then(|| self.unpack_package(artifact, access, confinement));
         let package = package.transpose()?;
         let writable = package.as_ref().filter(|_| may_write).map(|package| match &process.scratch {
             Some(paths) => scratch::find_writable(paths, package.root(), process.image.is_some()),
@@ -174,7 +175,7 @@ impl UnpackFolder {
         let writable = writable.transpose().map_err(PrepareError::Unfit)?;
         let dependencies = process
             .dependencies
-            .map(|zip| unpack_zip(zip.digest, local_copy(artifact, zip)?, false, PackageAccess::ReadOnly));
+            .map(|zip| self.unpack_zip(zip.digest, local_copy(artifact, zip)?, false, PackageAccess::ReadOnly));
         let mut files =
             VersionFiles { package, writable, dependencies: dependencies.transpose()?, ..VersionFiles::default() };
 
@@ -187,6 +188,47 @@ impl UnpackFolder {
         }
         scratch::lost_data::check_deployed(&artifact.spec, &files).map_err(PrepareError::Unfit)?;
         Ok(files)
+    }
+
+    const fn caches(&self, access: PackageAccess) -> &PackageCaches {
+        if matches!(access, PackageAccess::ReadOnly) { &self.packages } else { &self.writable_packages }
+    }
+
+    /// Of a package in parts, it unpacks only those that no other version has.
+    fn unpack_package(
+        &self,
+        artifact: &Artifact,
+        access: PackageAccess,
+        confinement: &Confinement,
+    ) -> Result<Arc<UnpackedPackage>, PrepareError> {
+        let process = &artifact.spec.process;
+        let needs_bootstrap = process.command.is_none() && process.handler.is_none();
+        let Some(parts) = artifact.list_parts()? else {
+            return self.unpack_zip(artifact.digest, &artifact.path, needs_bootstrap, access);
+        };
+
+        let caches = self.caches(access);
+        let parts = parts.iter().map(|part| {
+            if !confinement.has_sandbox() {
+                caches.zips.discard_if(part.digest, UnpackedPackage::is_modified);
+            }
+            self.unpack_zip(part.digest, &part.path, false, access)
+        });
+        let join = PackageJoin { config: &self.config, access, needs_bootstrap, parent: &self.path };
+        caches.joined.get_or_unpack(artifact.digest, || join.run(parts))
+    }
+
+    fn unpack_zip(
+        &self,
+        digest: Digest,
+        path: &Path,
+        needs_bootstrap: bool,
+        access: PackageAccess,
+    ) -> Result<Arc<UnpackedPackage>, PrepareError> {
+        self.caches(access).zips.get_or_unpack(digest, || {
+            let archive = PackageArchive::open(path, &self.config)?;
+            archive.needing_bootstrap(needs_bootstrap).with_access(access).unpack(&self.path)
+        })
     }
 
     fn unpack_image(

@@ -175,12 +175,11 @@ fn harmful_packages_are_refused_with_a_reason() {
 #[test]
 fn a_package_leaves_the_catalog_its_reserve_of_the_disk() {
     let config = Config { disk_reserve: DiskReserve { bytes: 100 }, ..Config::default() };
-    let file = create_zip(&[("bootstrap", 0o755, b"x")]);
-    let package = PackageArchive::open(file.path(), &config).unwrap();
+    let limits = PackageLimits(&config);
     let space = Some(DiskSpace { free: 110, total: 10_000, inodes: Some(Inodes { free: 30, total: 100 }) });
-    assert_eq!(package.check_disk(space, 10, 4), Ok(()));
-    assert!(package.check_disk(space, 10, 5).unwrap_err().to_string().contains("inodes"));
-    let error = package.check_disk(space, 11, 4).unwrap_err();
+    assert_eq!(limits.check_disk(space, 10, 4), Ok(()));
+    assert!(limits.check_disk(space, 10, 5).unwrap_err().to_string().contains("inodes"));
+    let error = limits.check_disk(space, 11, 4).unwrap_err();
     assert!(matches!(&error, PrepareError::Failed(why) if why.contains("reserve")), "{error}");
 }
 
@@ -190,4 +189,56 @@ fn a_file_that_is_not_a_zip_is_refused_with_what_is_expected() {
     fs::write(file.path(), b"#!/bin/sh").unwrap();
     let Err(error) = PackageArchive::open(file.path(), &Config::default()) else { panic!("not refused") };
     assert!(error.to_string().contains("bootstrap"), "{error}");
+}
+
+/// Unpacks each part, and joins them in `folder`.
+fn join(folder: &Path, parts: &[&[ZipEntry<'_>]], config: &Config) -> Result<UnpackedPackage, String> {
+    let unpack_part = |entries: &&[ZipEntry<'_>]| {
+        let zip = create_zip(entries);
+        PackageArchive::open(zip.path(), config)?.needing_bootstrap(false).unpack(folder).map(Arc::new)
+    };
+    let join = PackageJoin { config, access: PackageAccess::ReadOnly, needs_bootstrap: true, parent: folder };
+    join.run(parts.iter().map(unpack_part)).map_err(|error| error.to_string())
+}
+
+#[test]
+fn parts_become_one_folder_without_a_copy() {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let folder = tempfile::tempdir().unwrap();
+    let parts: [&[ZipEntry<'_>]; 2] = [
+        &[("bootstrap", 0o120_777, b"lib/serve"), ("lib/a.jar", 0o644, b"a"), ("extensions/e", 0o644, b"e")],
+        &[("lib/serve", 0o755, b"serve")],
+    ];
+    let package = join(folder.path(), &parts, &Config::default()).unwrap();
+    assert_eq!(fs::read(package.root().join("bootstrap")).unwrap(), b"serve");
+    assert_eq!(["lib", "lib/a.jar", "lib/serve"].map(|name| mode_of(&package, name)), [0o755, 0o444, 0o555]);
+    assert_eq!(fs::metadata(package.root().join("lib/serve")).unwrap().nlink(), 2);
+    assert!(package.has_java && package.extensions == ["e"]);
+
+    let later = SystemTime::now() + std::time::Duration::from_secs(1);
+    File::open(package.root().join("lib/serve")).unwrap().set_modified(later).unwrap();
+    assert_eq!(package.parts.iter().map(|part| part.is_modified()).collect::<Vec<_>>(), [false, true]);
+}
+
+#[test]
+fn the_rules_of_a_package_apply_to_its_parts_together() {
+    let config = Config { unpacked_files: 5, unpacked_bytes: 10, ..Config::default() };
+    let first: &[ZipEntry<'_>] = &[("bootstrap", 0o755, b"123456"), ("a/up", 0o120_777, b"..")];
+    let cases: [(&[ZipEntry<'_>], &str); 6] = [
+        (&[("bootstrap", 0o755, b"x")], "several of its parts"),
+        (&[("bootstrap/x", 0o644, b"x")], "several of its parts"),
+        (&[("a/up/x", 0o644, b"x")], "both a link and a folder"),
+        (&[("a/out", 0o120_777, b"up/..")], "not inside of the package"),
+        (&[("b", 0o644, b"123456")], "too large"),
+        (&[("b", 0o644, b""), ("c", 0o644, b""), ("d", 0o644, b"")], "too many files"),
+    ];
+    for (second, words) in cases {
+        let folder = tempfile::tempdir().unwrap();
+        let why = join(folder.path(), &[first, second], &config).unwrap_err();
+        assert!(why.contains(words), "{words}: {why}");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0, "{words}");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    assert!(join(folder.path(), &[&[("b", 0o644, b"")]], &config).unwrap_err().contains("no file \"bootstrap\""));
 }
