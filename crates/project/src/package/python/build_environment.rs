@@ -77,7 +77,8 @@ impl BuildEnvironment {
         let folders = [project].into_iter().chain(self.installed.as_deref());
         let import_path: Vec<_> = folders.map(|folder| quote(&folder.to_string_lossy())).collect();
         let script = format!(
-            "#!/bin/sh\nexport PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=\"${{PYTHONPATH:+$PYTHONPATH:}}\"{}\nexec {} \"$@\"\n",
+            "#!/bin/sh\nexport PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=\"${{PYTHONPATH:+$PYTHONPATH:}}\"{}\n\
+             exec {} \"$@\"\n",
             import_path.join(":"),
             quote(&python.executable)
         );
