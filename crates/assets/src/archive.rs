@@ -1,8 +1,10 @@
 //! The artifact with a version's files: their content, an index in JSON, and a trailer that locates the index.
-//! `docs/guides/assets.md` describes it for other writers.
+//! The index of a large site lists parts, which are archives with files alone. `docs/guides/assets.md` describes both
+//! for other writers.
 
 use std::{collections::BTreeMap, ops::Range};
 
+use onrush_types::ArtifactRef;
 use serde::{Deserialize, Serialize};
 
 use crate::{IgnoreFile, SiteOptions};
@@ -13,8 +15,14 @@ const MAGIC: &[u8; 16] = b"onrush-assets-1\n";
 /// The length of the index as a little-endian number, and [`MAGIC`].
 pub(crate) const TRAILER_BYTES: u64 = 24;
 
-/// Maximum size of an index.
+/// Maximum size of a site's indexes together.
 pub(crate) const MAX_INDEX_BYTES: u64 = 32 << 20;
+
+/// Maximum number of parts of a site. Each takes 42 bytes of its version in the catalog.
+pub(crate) const MAX_PARTS: usize = 512;
+
+/// By path, which starts with a slash.
+pub(crate) type IndexedFiles = BTreeMap<String, IndexedFile>;
 
 /// What an archive contains.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -28,11 +36,20 @@ pub(crate) struct ArchiveIndex {
     /// Since cluster version 10.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) ignored: Vec<IgnoreFile>,
-    /// By path, which starts with a slash.
-    pub(crate) files: BTreeMap<String, IndexedFile>,
+    /// Since cluster version 10.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) parts: Vec<ArtifactRef>,
+    pub(crate) files: IndexedFiles,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// What a part contains.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PartIndex {
+    pub(crate) files: IndexedFiles,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct IndexedFile {
     /// A hash of the content.
@@ -45,7 +62,7 @@ pub(crate) struct IndexedFile {
 }
 
 /// A range of an archive's bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Extent {
     pub(crate) at: u64,
@@ -58,11 +75,9 @@ impl Extent {
     }
 }
 
-/// Completes an archive whose content is written.
-pub(crate) fn append_index(archive: &mut Vec<u8>, index: &[u8]) {
-    archive.extend_from_slice(index);
-    archive.extend_from_slice(&(index.len() as u64).to_le_bytes());
-    archive.extend_from_slice(MAGIC);
+/// What follows the index in an archive.
+pub(crate) fn encode_trailer(index: &[u8]) -> Vec<u8> {
+    [&(index.len() as u64).to_le_bytes()[..], MAGIC].concat()
 }
 
 /// Where the index of an archive of this size is. `None` if `trailer` does not end an archive.

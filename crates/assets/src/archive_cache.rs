@@ -1,6 +1,8 @@
 //! The parts of archives that are in memory: their indexes, and their content in blocks. Both are bounded, and
 //! concurrent misses share one read. The artifact store verifies what is read.
 
+mod indexes; // reads the indexes of a site and of its parts
+
 use std::{hash::Hash, ops::Range, sync::Arc};
 
 use bytes::Bytes;
@@ -19,19 +21,13 @@ use quick_cache::{
 };
 use tokio::sync::Semaphore;
 
-use crate::{
-    archive::{ArchiveIndex, Extent, TRAILER_BYTES, locate_index},
-    site::Site,
-};
+use crate::{archive::Extent, site::Site};
 
 pub(crate) const BLOCK_BYTES: u64 = MAX_RANGE_BYTES;
 
 /// Includes what slow clients hold.
 pub(crate) const CONTENT_CACHE_BYTES: u64 = 256 << 20;
 const INDEX_CACHE_BYTES: u64 = 256 << 20;
-
-/// Larger indexes are loaded one at a time, because each takes several times its size meanwhile.
-const SMALL_INDEX_BYTES: u64 = 256 << 10;
 
 /// Maximum number of blocks that are being read. They are in memory before the cache counts them.
 const MAX_BLOCK_READS: usize = 16;
@@ -106,26 +102,6 @@ impl ArchiveCache {
         }
         let block = Some(block_at(file, 0)).filter(|block| range.end <= block.size)?;
         self.blocks.get(&(archive.digest, block))?.lend(range.start as usize..range.end as usize)
-    }
-
-    async fn load_site(&self, archive: ArtifactRef) -> Result<Arc<Site>, ArtifactError> {
-        let invalid = |why: String| ArtifactError::Rejected(format!("assets: {why}"));
-        let trailer = self.read(archive, archive.size.saturating_sub(TRAILER_BYTES)..archive.size).await?;
-        let extent = locate_index(&trailer, archive.size);
-        let extent = extent.ok_or_else(|| invalid("the artifact is not an archive of static files".to_owned()))?;
-        let _turn = if extent.size > SMALL_INDEX_BYTES { self.large_index_loads.acquire().await.ok() } else { None };
-        let mut json = Vec::with_capacity(extent.size as usize);
-        while (json.len() as u64) < extent.size {
-            json.extend_from_slice(&self.read(archive, block_at(extent, json.len() as u64).range()).await?);
-        }
-
-        let parse = move || {
-            let index: ArchiveIndex = serde_json::from_slice(&json).map_err(|error| format!("its index: {error}"))?;
-            Site::new(index, extent.at).map_err(|error| error.to_string())
-        };
-        let site = tokio::task::spawn_blocking(parse).await;
-        let site = site.map_err(|error| ArtifactError::Internal(error.to_string()))?.map_err(invalid)?;
-        Ok(Arc::new(site))
     }
 
     /// A range of a file as a body. Its first block is read now, so that a lost archive gives an error status.

@@ -101,7 +101,15 @@ impl Assets {
         Arc::clone(&self.cache.sendfile)
     }
 
-    /// Checks an archive for a deploy.
+    /// The parts that an archive lists. They are not read, so that the caller can first check who owns them.
+    ///
+    /// # Errors
+    /// As [`Self::check`].
+    pub async fn list_parts(&self, archive: ArtifactRef) -> Result<Vec<ArtifactRef>, ArtifactError> {
+        self.cache.list_parts(archive).await
+    }
+
+    /// Checks an archive and its parts for a deploy.
     ///
     /// # Errors
     /// The artifact is not a valid archive, or no node has it.
@@ -136,8 +144,8 @@ impl Assets {
             return None;
         }
         let Lookup::File(file) = site.look_up(&path) else { return None };
-        let FileHead { response, content, range } = file_head(&site, file, StatusCode::OK, &path, request.parts);
-        let body = self.cache.loaded_range(request.archive, content, range)?;
+        let FileHead { response, archive, content, range } = file_head(&site, file, StatusCode::OK, &path, request.parts);
+        let body = self.cache.loaded_range(archive, content, range)?;
         self.metrics.count_response(response.status());
         Some(response.map(|()| body))
     }
@@ -177,11 +185,11 @@ impl Assets {
                 substitute
             }
         };
-        self.complete(request.archive, file_head(&site, file, status, &path, request.parts)).await.map(Some)
+        self.complete(file_head(&site, file, status, &path, request.parts)).await.map(Some)
     }
 
-    async fn complete(&self, archive: ArtifactRef, head: FileHead) -> Result<Response<Body>, ArtifactError> {
-        let body = self.cache.body(archive, head.content, head.range).await?;
+    async fn complete(&self, head: FileHead) -> Result<Response<Body>, ArtifactError> {
+        let body = self.cache.body(head.archive, head.content, head.range).await?;
         Ok(head.response.map(|()| body))
     }
 
@@ -206,7 +214,7 @@ impl Assets {
             if let Some(file) = site.file(path).filter(|_| !is_protected) {
                 self.metrics.files_of_other_versions.increment(1);
                 let head = file_head(&site, file, StatusCode::OK, path, request.parts);
-                return self.complete(archive, head).await.map(Some);
+                return self.complete(head).await.map(Some);
             }
             // More indexes would evict each other from the cache, and be read again for each request.
             searched_files += site.file_count();
@@ -242,11 +250,12 @@ impl Assets {
     /// The content of the first of these pages that a site has. Pages of more than 1 MiB do not count.
     pub async fn read_page(&self, archive: ArtifactRef, paths: &[&str]) -> Option<Bytes> {
         let site = self.cache.site(archive).await.ok()?;
-        let extent = paths.iter().find_map(|path| site.find_file(path))?.plain.extent;
+        let file = paths.iter().find_map(|path| site.find_file(path))?;
+        let extent = file.plain.extent;
         if !(1..=BLOCK_BYTES).contains(&extent.size) {
             return None;
         }
-        self.cache.body(archive, extent, 0..extent.size).await.ok()?.collect(usize::MAX).await.ok()
+        self.cache.body(file.archive, extent, 0..extent.size).await.ok()?.collect(usize::MAX).await.ok()
     }
 }
 

@@ -11,6 +11,7 @@ use http::{
     request::Parts,
 };
 use onrush_store_api::{Selection, Validators};
+use onrush_types::ArtifactRef;
 
 use crate::{
     archive::Extent,
@@ -27,6 +28,8 @@ const USUAL_HEADERS: usize = 12;
 #[derive(Debug)]
 pub(crate) struct FileHead {
     pub(crate) response: Response<()>,
+    /// Has `content`.
+    pub(crate) archive: ArtifactRef,
     pub(crate) content: Extent,
     /// The part of `content` that is sent; empty for none.
     pub(crate) range: Range<u64>,
@@ -71,7 +74,8 @@ pub(crate) fn file_head(site: &Site, file: &SiteFile, status: StatusCode, path: 
     let mut response = Response::new(());
     *response.status_mut() = status;
     *response.headers_mut() = headers;
-    FileHead { response, content: *extent, range: if request.method == Method::HEAD { 0..0 } else { range } }
+    let range = if request.method == Method::HEAD { 0..0 } else { range };
+    FileHead { response, archive: file.archive, content: *extent, range }
 }
 
 fn select(request: &Parts, etag: &HeaderValue, size: u64, has_range: bool) -> Selection {

@@ -4,7 +4,9 @@
 //! Does not know: which files of a folder are published, routes and their filters, and where artifacts are stored.
 mod archive; // the format of the artifact
 mod archive_cache; // indexes and content in memory
+mod archive_writer; // archives in a temporary file
 mod assets; // finds and serves the files of all functions
+mod compress; // Brotli and gzip
 mod file_invoke; // files for calls that do not come through the gateway
 mod file_response; // encodings, conditions and ranges
 mod hashed_name; // names that a bundler has given (pure)
@@ -15,17 +17,20 @@ mod media_type; // what a file's name says about it
 mod metrics;
 mod options; // the settings of a site
 mod other_versions; // which versions may answer for a missing file (pure)
-mod pack; // writes an archive
+mod pack; // files -> the archives that are not known yet
 mod path_pattern; // paths with `*` and placeholders
 mod prefetch; // downloads archives before their first request
 mod redirect_rules; // `_redirects`
 mod site; // an index, ready for lookups
+mod split; // files -> parts (pure)
 mod static_runtime; // `Runtime` for functions without code
 #[cfg(test)]
 mod tests;
 
 pub use self::{
+    archive_writer::WrittenArchive,
     assets::{Assets, AssetsParts, FileNames, FileRequest},
+    compress::compress_brotli,
     file_invoke::{FileInvoke, forwarded_prefix},
     file_response::accepts_encoding,
     hashed_name::is_built_code,
@@ -33,7 +38,7 @@ pub use self::{
     lookup::Requester,
     media_type::is_code,
     options::{HtmlHandling, NotFound, SiteOptions},
-    pack::{MAX_FILES, MAX_SITE_BYTES, PackError, SiteSource, SourceFile, compress_brotli, pack},
+    pack::{ContentHash, KnownArchives, MAX_FILES, MAX_SITE_BYTES, PackError, PackedSite, SitePlan, SiteSource, SourceFile},
     site::RuleError,
     static_runtime::StaticRuntime,
 };

@@ -1,24 +1,27 @@
-//! Writes the archive of a site. The same files and options give the same bytes.
+//! Packs a site: as one archive if it is small, and else as parts and an archive that lists them. The same files and
+//! options give the same bytes, so a cluster has the unchanged parts already, whichever machine deploys.
 
 use std::{
     collections::HashMap,
     fs::File,
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _},
     num::NonZero,
+    ops::Range,
     panic::resume_unwind,
     path::PathBuf,
+    sync::atomic::{AtomicUsize, Ordering},
     thread,
 };
 
-use brotli::enc::BrotliEncoderParams;
-use flate2::{Compression, write::GzEncoder};
+use onrush_types::{ArtifactRef, Digest};
 
 use crate::{
-    IgnoreFile, RuleError, SiteOptions,
-    archive::{ArchiveIndex, Extent, IndexedFile, MAX_INDEX_BYTES, append_index},
-    media_type::is_compressible,
+    IgnoreFile, RuleError, SiteOptions, WrittenArchive,
+    archive::{ArchiveIndex, Extent, IndexedFile, MAX_INDEX_BYTES, PartIndex},
+    archive_writer::ArchiveWriter,
     redirect_rules::complete_sources,
-    site::Site,
+    site::{ArchiveFiles, Site},
+    split::split_files,
 };
 
 /// Maximum number of files in a site.
@@ -27,14 +30,14 @@ pub const MAX_FILES: usize = 100_000;
 /// Maximum size of a site's files together, before compression.
 pub const MAX_SITE_BYTES: u64 = 512 << 20;
 
-/// Smaller files gain less than their further headers cost. Larger ones would slow the deploy down.
-const COMPRESSED_SIZES: std::ops::RangeInclusive<usize> = 256..=32 << 20;
+/// Each thread may hold a file of 32 MiB with its encodings.
+const MAX_THREADS: usize = 16;
 
-/// The two highest qualities take about ten times as long.
-const BROTLI_QUALITY: i32 = 9;
+/// BLAKE3 of a file's content, or of all that an archive is made from.
+pub type ContentHash = [u8; 32];
 
-/// Files that are compressed together, between two reports of progress.
-const BATCH_FILES: usize = 256;
+/// Archives by the hash of what they were made from.
+pub type KnownArchives = HashMap<ContentHash, ArtifactRef>;
 
 /// What an archive is made from.
 #[derive(Debug, Default)]
@@ -58,6 +61,10 @@ pub struct SourceFile {
     pub path: String,
     /// Where it is read from.
     pub location: PathBuf,
+    /// Number of bytes.
+    pub size: u64,
+    /// Of its content.
+    pub hash: ContentHash,
 }
 
 /// Why no archive was written.
@@ -74,107 +81,169 @@ pub enum PackError {
         /// The error of the system.
         cause: io::Error,
     },
+    /// A file no longer has the content of its hash.
+    #[error("{} has changed while it was read; deploy again", .0.display())]
+    Changed(PathBuf),
+    /// The temporary file cannot be written.
+    #[error("cannot write a temporary file: {0}; free some space, or name another folder in TMPDIR")]
+    Write(io::Error),
     /// The names of the files are too long together.
     #[error("the list of the files has more than {} MiB: use fewer files or shorter names", MAX_INDEX_BYTES >> 20)]
     IndexTooLarge,
 }
 
-struct EncodedFile {
-    tag: String,
-    plain: Vec<u8>,
-    brotli: Option<Vec<u8>>,
-    gzip: Option<Vec<u8>>,
+/// A site whose rules are checked, and whose files are divided into parts.
+#[derive(Debug)]
+pub struct SitePlan {
+    /// Without files and parts.
+    rules: ArchiveIndex,
+    files: Vec<SourceFile>,
+    /// Ranges of `files`. A single one is in the site's own archive.
+    parts: Vec<Range<usize>>,
 }
 
-/// Reads and compresses the files on all cores. `on_progress` gets the number of finished files.
-///
-/// # Errors
-/// An invalid rule or an unreadable file. The syntax of the rules is checked before any file is read.
-pub fn pack(source: SiteSource, mut on_progress: impl FnMut(usize)) -> Result<Vec<u8>, PackError> {
-    let SiteSource { options, headers, redirects, ignored, files } = source;
-    let redirects = complete_sources(&redirects);
-    let mut index = ArchiveIndex { options, headers, redirects, ignored, ..ArchiveIndex::default() };
-    Site::new(index.clone(), 0)?;
+/// The archives of a site.
+#[derive(Debug)]
+pub struct PackedSite {
+    /// What a spec names in `assets`.
+    pub archive: ArtifactRef,
+    /// The archives that were not known.
+    pub written: Vec<WrittenArchive>,
+    /// All archives with files, for the next time.
+    pub known: KnownArchives,
+    /// The paths of the files. Each starts with a slash.
+    pub paths: Vec<String>,
+}
 
-    let mut archive = Vec::new();
-    let mut stored = HashMap::<(String, bool), IndexedFile>::new();
-    for batch in files.chunks(BATCH_FILES) {
-        for (file, encoded) in batch.iter().zip(encode_in_parallel(batch)?) {
-            let content = (encoded.tag.clone(), is_compressible(&file.path));
-            let entry = stored.entry(content).or_insert_with(|| encoded.append_to(&mut archive));
-            index.files.insert(file.path.clone(), entry.clone());
-        }
-        on_progress(index.files.len());
+impl SourceFile {
+    /// Hashes a file, up to just above [`MAX_SITE_BYTES`].
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn read(path: String, location: PathBuf) -> io::Result<Self> {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update_reader(File::open(&location)?.take(MAX_SITE_BYTES + 1))?;
+        Ok(Self { path, location, size: hasher.count(), hash: hasher.finalize().into() })
+    }
+}
+
+impl SitePlan {
+    /// # Errors
+    /// An invalid rule.
+    pub fn new(source: SiteSource) -> Result<Self, RuleError> {
+        let SiteSource { options, headers, redirects, ignored, files } = source;
+        let redirects = complete_sources(&redirects);
+        let rules = ArchiveIndex { options, headers, redirects, ignored, ..ArchiveIndex::default() };
+
+        // Only redirects refer to files, and only to their paths.
+        let destinations = if rules.redirects.trim().is_empty() { &[][..] } else { &files[..] };
+        let paths = destinations.iter().map(|file| (file.path.clone(), IndexedFile::default())).collect();
+        let paths = ArchiveFiles::new(ArtifactRef { digest: Digest([0; 32]), size: 0 }, Extent::default(), paths)?;
+        Site::new(rules.clone(), &paths, Vec::new())?.check_destinations()?;
+
+        Ok(Self { rules, parts: split_files(&files), files })
     }
 
-    let json = serde_json::to_vec(&index).ok().filter(|json| json.len() as u64 <= MAX_INDEX_BYTES);
-    Site::new(index, archive.len() as u64)?.check_destinations()?;
-    append_index(&mut archive, &json.ok_or(PackError::IndexTooLarge)?);
-    Ok(archive)
-}
-
-fn encode_in_parallel(files: &[SourceFile]) -> Result<Vec<EncodedFile>, PackError> {
-    let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for share in files.chunks(files.len().div_ceil(cores)) {
-            threads.push(scope.spawn(move || share.iter().map(encode).collect::<Vec<_>>()));
-        }
-        threads.into_iter().flat_map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
-    })
-}
-
-fn encode(file: &SourceFile) -> Result<EncodedFile, PackError> {
-    let mut plain = Vec::new();
-    let read = File::open(&file.location).and_then(|opened| opened.take(MAX_SITE_BYTES).read_to_end(&mut plain));
-    read.map_err(|cause| PackError::Read { location: file.location.clone(), cause })?;
-
-    let tag = blake3::hash(&plain).to_hex()[..32].to_owned();
-    if !is_compressible(&file.path) || !COMPRESSED_SIZES.contains(&plain.len()) {
-        return Ok(EncodedFile { tag, plain, brotli: None, gzip: None });
+    /// Whether the site needs cluster version 10, unless it is [downgraded](Self::downgrade).
+    pub fn uses_new_format(&self) -> bool {
+        self.parts.len() > 1 || !self.rules.ignored.is_empty()
     }
-    let is_worthwhile = |compressed: &Vec<u8>| compressed.len() < plain.len() / 10 * 9;
-    let gzip = compress_gzip(&plain).ok().filter(is_worthwhile);
-    let brotli = gzip.as_ref().and_then(|_| compress_brotli(&plain).ok()).filter(is_worthwhile);
-    Ok(EncodedFile { tag, plain, brotli, gzip })
-}
 
-fn compress_gzip(plain: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-    encoder.write_all(plain)?;
-    encoder.finish()
-}
+    /// For cluster version 9: a single archive, without the ignore rules.
+    pub fn downgrade(&mut self) {
+        self.rules.ignored.clear();
+        self.parts.clear();
+        self.parts.push(0..self.files.len());
+    }
 
-/// For content that is compressed once and sent often.
-///
-/// # Errors
-/// The encoder fails.
-pub fn compress_brotli(mut plain: &[u8]) -> io::Result<Vec<u8>> {
-    // The encoder's tables grow with the window, and setting them up is most of the work for a small file.
-    let window_bits = (plain.len().max(1).ilog2() + 1).clamp(10, 22).cast_signed();
-    let parameters = BrotliEncoderParams {
-        quality: BROTLI_QUALITY,
-        lgwin: window_bits,
-        size_hint: plain.len(),
-        ..BrotliEncoderParams::default()
-    };
-    let mut compressed = Vec::new();
-    brotli::BrotliCompress(&mut plain, &mut compressed, &parameters)?;
-    Ok(compressed)
-}
+    /// Those of `known` that the site would use.
+    pub fn select_archives(&self, known: &KnownArchives) -> KnownArchives {
+        self.list_keys().into_iter().filter_map(|key| Some((key, *known.get(&key)?))).collect()
+    }
 
-impl EncodedFile {
-    fn append_to(self, archive: &mut Vec<u8>) -> IndexedFile {
-        let mut append = |bytes: Vec<u8>| {
-            let extent = Extent { at: archive.len() as u64, size: bytes.len() as u64 };
-            archive.extend_from_slice(&bytes);
-            extent
+    /// Writes the archives that are not in `known`, on all cores. `on_progress` gets the numbers of the finished files
+    /// and of all files in them.
+    ///
+    /// # Errors
+    /// A file cannot be read or has changed, or the temporary folder is full.
+    pub fn pack(
+        self,
+        known: &KnownArchives,
+        on_progress: &(dyn Fn(usize, usize) + Sync),
+    ) -> Result<PackedSite, PackError> {
+        let keys = self.list_keys();
+        let unknown: Vec<usize> = (0..keys.len()).filter(|part| !known.contains_key(&keys[*part])).collect();
+        let mut new_parts = self.write_in_parallel(&unknown, on_progress)?;
+        new_parts.sort_by_key(|(part, _)| *part);
+
+        let mut known = known.clone();
+        known.extend(new_parts.iter().map(|(part, archive)| (keys[*part], archive.id)));
+        known.retain(|key, _| keys.contains(key));
+        let mut written: Vec<_> = new_parts.into_iter().map(|(_, archive)| archive).collect();
+
+        let parts: Vec<ArtifactRef> = keys.iter().map(|key| known[key]).collect();
+        let archive = if let [single] = parts[..] {
+            single
+        } else {
+            let list = ArchiveWriter::new()?.finish(&ArchiveIndex { parts, ..self.rules })?;
+            let id = list.id;
+            written.push(list);
+            id
         };
-        IndexedFile {
-            tag: self.tag,
-            plain: append(self.plain),
-            brotli: self.brotli.map(&mut append),
-            gzip: self.gzip.map(&mut append),
+        Ok(PackedSite { archive, written, known, paths: self.files.into_iter().map(|file| file.path).collect() })
+    }
+
+    /// For each part, the hash of all that its archive is made from.
+    fn list_keys(&self) -> Vec<ContentHash> {
+        let rules = if self.parts.len() == 1 { serde_json::to_vec(&self.rules).unwrap_or_default() } else { Vec::new() };
+        let hash_part = |part: &Range<usize>| {
+            let mut hasher = blake3::Hasher::new();
+            hasher.update(&rules).update(&[0]);
+            for file in &self.files[part.clone()] {
+                hasher.update(&file.path.len().to_le_bytes()).update(file.path.as_bytes()).update(&file.hash);
+            }
+            ContentHash::from(hasher.finalize())
+        };
+        self.parts.iter().map(hash_part).collect()
+    }
+
+    fn write_in_parallel(
+        &self,
+        parts: &[usize],
+        on_progress: &(dyn Fn(usize, usize) + Sync),
+    ) -> Result<Vec<(usize, WrittenArchive)>, PackError> {
+        let file_count: usize = parts.iter().map(|part| self.parts[*part].len()).sum();
+        let next_part = AtomicUsize::new(0);
+        let finished_files = AtomicUsize::new(0);
+        let write_parts = || -> Result<Vec<(usize, WrittenArchive)>, PackError> {
+            let mut writer = ArchiveWriter::new()?;
+            let mut written = Vec::new();
+            while let Some(&part) = parts.get(next_part.fetch_add(1, Ordering::Relaxed)) {
+                written.push((part, self.write_part(part, &mut writer)?));
+                let count = self.parts[part].len();
+                on_progress(finished_files.fetch_add(count, Ordering::Relaxed) + count, file_count);
+            }
+            Ok(written)
+        };
+
+        let cores = thread::available_parallelism().map_or(1, NonZero::get);
+        thread::scope(|scope| {
+            let count = cores.min(MAX_THREADS).min(parts.len());
+            let threads: Vec<_> = (0..count).map(|_| scope.spawn(write_parts)).collect();
+            let mut written = Vec::new();
+            for thread in threads {
+                written.extend(thread.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+            }
+            Ok(written)
+        })
+    }
+
+    fn write_part(&self, part: usize, writer: &mut ArchiveWriter) -> Result<WrittenArchive, PackError> {
+        let files = writer.append_files(&self.files[self.parts[part].clone()])?;
+        if self.parts.len() == 1 {
+            writer.finish(&ArchiveIndex { files, ..self.rules.clone() })
+        } else {
+            writer.finish(&PartIndex { files })
         }
     }
 }

@@ -20,7 +20,10 @@ impl Assets {
         loop {
             let current = Arc::clone(&catalog.borrow_and_update());
             let versions = current.functions.values().flat_map(|function| function.versions.values().rev().take(2));
-            let newest: HashSet<ArtifactRef> = versions.filter_map(|version| version.spec.assets).collect();
+            let mut newest = HashSet::<ArtifactRef>::new();
+            for version in versions {
+                newest.extend(version.spec.assets.iter().chain(&version.spec.asset_parts));
+            }
             for archive in newest.difference(&known) {
                 if let Err(error) = self.cache.artifacts.open(*archive).await {
                     debug!(%error, digest = %archive.digest, "cannot prefetch static files");

@@ -1,13 +1,14 @@
 //! The index of an archive, checked and ready for lookups. Pure.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use http::{HeaderValue, StatusCode};
+use onrush_types::ArtifactRef;
 use quick_cache::DefaultHashBuilder;
 
 use crate::{
     IgnoreList, SiteOptions,
-    archive::{ArchiveIndex, Extent, IndexedFile},
+    archive::{ArchiveIndex, Extent, IndexedFile, IndexedFiles},
     header_rules::HeaderRules,
     media_type::content_type,
     path_pattern::{ENCODED_SLASH, PathPattern},
@@ -33,6 +34,10 @@ impl RuleError {
     pub(crate) fn in_line(file: &str, line: usize, reason: String) -> Self {
         Self { location: format!("{file}, line {line}"), reason }
     }
+
+    fn in_file(path: &str, reason: &str) -> Self {
+        Self { location: format!("{path:?}"), reason: reason.to_owned() }
+    }
 }
 
 /// The lines of a file of rules with their numbers, trimmed, without comments and empty lines.
@@ -50,15 +55,29 @@ pub(crate) struct Site {
     pub(crate) ignored: IgnoreList,
     function_paths: Vec<PathPattern>,
     function_exceptions: Vec<PathPattern>,
-    files: HashMap<String, SiteFile, DefaultHashBuilder>,
-    /// An estimate.
+    files: HashMap<String, Arc<SiteFile>, DefaultHashBuilder>,
+    /// Other versions share those that have not changed.
+    pub(crate) parts: Vec<Arc<ArchiveFiles>>,
+    /// An estimate, which includes what is shared.
     pub(crate) memory_bytes: u64,
+}
+
+/// The files whose content is in one archive.
+#[derive(Debug)]
+pub(crate) struct ArchiveFiles {
+    pub(crate) archive: ArtifactRef,
+    /// Where the archive lists them.
+    pub(crate) index: Extent,
+    files: Vec<Arc<SiteFile>>,
+    memory_bytes: usize,
 }
 
 /// A file, with the header values that its responses share.
 #[derive(Debug)]
 pub(crate) struct SiteFile {
     pub(crate) path: String,
+    /// Has its content.
+    pub(crate) archive: ArtifactRef,
     pub(crate) content_type: HeaderValue,
     pub(crate) plain: Representation,
     pub(crate) brotli: Option<Representation>,
@@ -73,29 +92,35 @@ pub(crate) struct Representation {
 }
 
 impl Site {
-    /// `content_bytes` is the size of the archive before its index.
-    pub(crate) fn new(index: ArchiveIndex, content_bytes: u64) -> Result<Self, RuleError> {
+    /// `rules` gives all but the files.
+    pub(crate) fn new(
+        rules: ArchiveIndex,
+        own_files: &ArchiveFiles,
+        parts: Vec<Arc<ArchiveFiles>>,
+    ) -> Result<Self, RuleError> {
+        let archives: Vec<&ArchiveFiles> = parts.iter().map(Arc::as_ref).chain([own_files]).collect();
+        let count = archives.iter().map(|archive| archive.files.len()).sum();
+        let mut files = HashMap::with_capacity_and_hasher(count, DefaultHashBuilder::default());
+        for file in archives.iter().flat_map(|archive| &archive.files) {
+            if files.insert(file.path.clone(), Arc::clone(file)).is_some() {
+                return Err(RuleError::in_file(&file.path, "more than one part has this path"));
+            }
+        }
+        let file_bytes: usize = archives.iter().map(|archive| archive.memory_bytes).sum();
+
         let mut site = Self {
-            headers: HeaderRules::parse(&index.headers)?,
-            redirects: RedirectRules::parse(&index.redirects)?,
-            ignored: IgnoreList::new(&index.ignored)
+            headers: HeaderRules::parse(&rules.headers)?,
+            redirects: RedirectRules::parse(&rules.redirects)?,
+            ignored: IgnoreList::new(&rules.ignored)
                 .map_err(|reason| RuleError { location: "ignored".to_owned(), reason })?,
             function_paths: Vec::new(),
             function_exceptions: Vec::new(),
-            files: HashMap::with_capacity_and_hasher(index.files.len(), DefaultHashBuilder::default()),
-            memory_bytes: estimate_memory(&index) as u64,
-            options: index.options,
+            files,
+            parts,
+            memory_bytes: (estimate_memory(&rules, count) + file_bytes) as u64,
+            options: rules.options,
         };
         site.compile_function_first().map_err(|reason| RuleError { location: "function-first".to_owned(), reason })?;
-        for (path, file) in index.files {
-            let Some(file) = SiteFile::new(&path, &file, content_bytes) else {
-                return Err(RuleError {
-                    location: format!("{path:?}"),
-                    reason: "invalid path, tag or position".to_owned(),
-                });
-            };
-            site.files.insert(path, file);
-        }
         Ok(site)
     }
 
@@ -118,7 +143,7 @@ impl Site {
 
     /// The file with exactly this path.
     pub(crate) fn file(&self, path: &str) -> Option<&SiteFile> {
-        self.files.get(path)
+        self.files.get(path).map(Arc::as_ref)
     }
 
     pub(crate) fn file_count(&self) -> usize {
@@ -145,18 +170,31 @@ impl Site {
     }
 }
 
-fn estimate_memory(index: &ArchiveIndex) -> usize {
-    let table = (index.files.len() * 8 / 7).next_power_of_two() * size_of::<(String, SiteFile)>();
-    let files = index.files.iter().map(|(path, file)| {
-        let values = 2 + usize::from(file.brotli.is_some()) + usize::from(file.gzip.is_some());
-        2 * path.len() + values * (VALUE_BYTES + file.tag.len())
-    });
-    let ignored: usize = index.ignored.iter().flat_map(|file| &file.rules).map(String::len).sum();
-    table + files.sum::<usize>() + (index.headers.len() + index.redirects.len() + ignored) * MEMORY_PER_RULE_BYTE
+/// Of the rules and of the table of the files.
+fn estimate_memory(rules: &ArchiveIndex, file_count: usize) -> usize {
+    let table = (file_count * 8 / 7).next_power_of_two() * size_of::<(String, Arc<SiteFile>)>();
+    let ignored: usize = rules.ignored.iter().flat_map(|file| &file.rules).map(String::len).sum();
+    table + (rules.headers.len() + rules.redirects.len() + ignored) * MEMORY_PER_RULE_BYTE
+}
+
+impl ArchiveFiles {
+    /// `listed` was read from `index`.
+    pub(crate) fn new(archive: ArtifactRef, index: Extent, listed: IndexedFiles) -> Result<Self, RuleError> {
+        let mut files = Vec::with_capacity(listed.len());
+        let mut memory_bytes = 0;
+        for (path, file) in listed {
+            let values = 2 + usize::from(file.brotli.is_some()) + usize::from(file.gzip.is_some());
+            memory_bytes += size_of::<SiteFile>() + 2 * path.len() + values * (VALUE_BYTES + file.tag.len());
+
+            let checked = SiteFile::new(&path, &file, archive, index.at);
+            files.push(Arc::new(checked.ok_or_else(|| RuleError::in_file(&path, "invalid path, tag or position"))?));
+        }
+        Ok(Self { archive, index, files, memory_bytes })
+    }
 }
 
 impl SiteFile {
-    fn new(path: &str, file: &IndexedFile, content_bytes: u64) -> Option<Self> {
+    fn new(path: &str, file: &IndexedFile, archive: ArtifactRef, content_bytes: u64) -> Option<Self> {
         let is_name =
             |name: &str| !matches!(name, "" | "." | "..") && !name.contains('\\') && !name.contains(ENCODED_SLASH);
         let mut extents = [Some(file.plain), file.brotli, file.gzip].into_iter().flatten();
@@ -172,6 +210,7 @@ impl SiteFile {
         };
         Some(Self {
             path: path.to_owned(),
+            archive,
             content_type: content_type(path).try_into().ok()?,
             plain: represent(file.plain, "")?,
             brotli: file.brotli.and_then(|extent| represent(extent, "-br")),

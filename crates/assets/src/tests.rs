@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     io::Read as _,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use crate::{Requester::*, *};
 
 mod other_versions;
+mod parts;
 mod slow_clients;
 
 const BROWSER: &str = "accept: text/html,application/xhtml+xml";
@@ -75,8 +76,7 @@ struct Fixture {
 }
 
 /// Files with their paths as their content, unless the entry is `PATH=CONTENT`.
-fn pack_files(files: &[&str], options: &str) -> Result<Vec<u8>, PackError> {
-    let folder = tempfile::tempdir().unwrap();
+fn plan_files(files: &[&str], options: &str, folder: &Path) -> Result<SitePlan, RuleError> {
     let mut source = SiteSource { options: serde_json::from_str(options).unwrap(), ..SiteSource::default() };
     for (number, entry) in files.iter().enumerate() {
         match entry.split_once('=').unwrap_or((entry, entry)) {
@@ -86,13 +86,27 @@ fn pack_files(files: &[&str], options: &str) -> Result<Vec<u8>, PackError> {
                 source.ignored = vec![IgnoreFile { folder: "/".into(), rules: text.lines().map(Into::into).collect() }];
             }
             (path, content) => {
-                let location = folder.path().join(number.to_string());
+                let location = folder.join(number.to_string());
                 std::fs::write(&location, content).unwrap();
-                source.files.push(SourceFile { path: path.to_owned(), location });
+                source.files.push(SourceFile::read(path.to_owned(), location).unwrap());
             }
         }
     }
-    pack(source, |_| {})
+    SitePlan::new(source)
+}
+
+fn pack_files(files: &[&str], options: &str) -> Result<PackedSite, PackError> {
+    let folder = tempfile::tempdir().unwrap();
+    plan_files(files, options, folder.path())?.pack(&KnownArchives::new(), &|_, _| {})
+}
+
+fn read_archive(archive: &WrittenArchive) -> Vec<u8> {
+    archive.clone().into_chunks().map(Result::unwrap).collect::<Vec<_>>().concat()
+}
+
+/// An archive with seven bytes of content.
+fn with_index(index: &str) -> Vec<u8> {
+    [&b"content"[..], index.as_bytes(), &crate::archive::encode_trailer(index.as_bytes())].concat()
 }
 
 impl Fixture {
@@ -122,7 +136,19 @@ impl Fixture {
     }
 
     fn deploy(&mut self, files: &[&str], options: &str) {
-        self.archive = self.store_archive(pack_files(files, options).unwrap());
+        self.deploy_packed(&pack_files(files, options).unwrap());
+    }
+
+    /// Makes it the site that requests go to.
+    fn store_packed(&mut self, site: &PackedSite) {
+        for archive in &site.written {
+            self.store.archives.lock().unwrap().insert(archive.id.digest, read_archive(archive).into());
+        }
+        self.archive = site.archive;
+    }
+
+    fn deploy_packed(&mut self, site: &PackedSite) {
+        self.store_packed(site);
         let spec = FunctionSettings::default().into_spec(RuntimeKind::Static, self.archive);
         self.apply(Command::PutFunction { name: self.function.clone(), spec, expected: None });
     }
@@ -396,15 +422,11 @@ async fn a_large_file_is_read_in_blocks_once_for_all_clients() {
 #[tokio::test]
 async fn an_archive_is_reproducible_and_others_are_refused() {
     let site = Fixture::new(&["/a.txt"], "{}");
-    let valid = pack_files(&["/a.txt", "/b.txt"], "{}").unwrap();
-    assert_eq!(valid, pack_files(&["/a.txt", "/b.txt"], "{}").unwrap());
+    let pack = || read_archive(&pack_files(&["/a.txt", "/b.txt"], "{}").unwrap().written[0]);
+    let valid = pack();
+    assert_eq!(valid, pack());
     site.assets.check(site.store_archive(valid.clone())).await.unwrap();
 
-    let with_index = |index: &str| {
-        let mut bytes = b"content".to_vec();
-        crate::archive::append_index(&mut bytes, index.as_bytes());
-        bytes
-    };
     for bytes in [
         b"PK".to_vec(),
         valid[..valid.len() - 1].to_vec(),

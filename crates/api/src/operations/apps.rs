@@ -23,7 +23,7 @@ use self::{
         warn_of_rollback,
     },
 };
-use super::{DeployRequest, Deployed, Progress, SetRouteOutcome, databases::add_applied, deploy::apply_file_rules};
+use super::{DeployRequest, Deployed, Progress, SetRouteOutcome, databases::add_applied, deploy::{apply_file_rules, reuse_asset_parts}};
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
@@ -89,13 +89,22 @@ impl Api {
             ));
         }
 
-        if !options.is_dry_run {
-            self.allow_code(&content.functions.values().collect::<Vec<_>>()).await?;
+        let mut content = content;
+        let mut specs = Vec::new();
+        for (name, spec) in &mut content.functions {
+            specs.push((FunctionName::new(namespace.clone(), name.clone()), spec));
+        }
+        if options.is_dry_run {
+            let known = self.catalog(true).await?;
+            for (name, spec) in specs {
+                reuse_asset_parts(&known, &name, spec);
+            }
+        } else {
+            self.admit_code(specs).await?;
         }
         let catalog = self.catalog(true).await?;
         let name = app.clone().map(|name| AppName { namespace: namespace.clone(), name });
         let newest = name.and_then(|name| catalog.apps.get(&name)).map_or(0, |app| app.release_number());
-        let mut content = content;
         for (name, spec) in &mut content.bindings.workflows {
             let deployed = catalog.workflows.get(&WorkflowName::new(namespace.clone(), name.clone()));
             *spec = spec.replacing(deployed.map(Arc::as_ref), catalog.level());
@@ -330,7 +339,7 @@ impl Api {
                 if catalog.functions.get(&deploy.name).is_none_or(|known| known.latest.spec != deploy.spec) {
                     self.prepare(&deploy, &progress).await?;
                 }
-                self.secure_code(&deploy.spec, &progress).await
+                self.secure_code(&deploy, &progress).await
             };
             let outcome = prepared.await;
             problems.extend(outcome.err().map(|error| about_function(&deploy.name, &error)));

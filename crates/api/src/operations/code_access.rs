@@ -9,7 +9,7 @@ use std::{
 };
 
 use onrush_catalog::Catalog;
-use onrush_types::{Code, Digest, FunctionSpec};
+use onrush_types::{Code, Digest, FunctionName, FunctionSpec};
 
 use crate::{Api, ApiError, Operation, access::caller_identity};
 
@@ -40,8 +40,21 @@ impl UploadReceipts {
 }
 
 impl Api {
+    /// Adds to specs the parts that their artifacts list, and refuses code and parts that the caller does not own.
+    pub(super) async fn admit_code(
+        &self,
+        mut specs: Vec<(FunctionName, &mut FunctionSpec)>,
+    ) -> Result<(), ApiError> {
+        // An artifact is read only for its owner.
+        self.allow_code(&specs.iter().map(|(_, spec)| &**spec).collect::<Vec<_>>()).await?;
+        for (name, spec) in &mut specs {
+            Box::pin(self.add_asset_parts(name, spec)).await?;
+        }
+        self.allow_code(&specs.iter().map(|(_, spec)| &**spec).collect::<Vec<_>>()).await
+    }
+
     /// Refuses code that only other namespaces use, unless the caller has uploaded it to this node.
-    pub(super) async fn allow_code(&self, specs: &[&FunctionSpec]) -> Result<(), ApiError> {
+    async fn allow_code(&self, specs: &[&FunctionSpec]) -> Result<(), ApiError> {
         let digests = specs.iter().flat_map(|spec| spec.artifacts()).map(|artifact| artifact.digest);
         let Some(digest) = self.find_foreign(digests.collect()).await?.into_iter().min() else { return Ok(()) };
         let node = &self.parts.node;

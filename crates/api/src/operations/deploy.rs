@@ -7,6 +7,7 @@
 //! 5. Commit. After a refusal before this, the artifact store removes the copies.
 //! 6. Wait until the live nodes can run the version.
 
+mod asset_parts; // the parts of a large site
 mod file_rules; // which programs get a read-only package
 
 use std::{
@@ -23,7 +24,7 @@ use onrush_types::{
 };
 use tokio::{sync::mpsc, time::timeout};
 
-pub(super) use self::file_rules::apply_file_rules;
+pub(super) use self::{asset_parts::reuse_asset_parts, file_rules::apply_file_rules};
 use super::apps::check_rollback;
 use crate::{
     Api, ApiError, Operation,
@@ -115,11 +116,11 @@ impl Progress {
 
 impl Api {
     /// Deploys a new version of a function.
-    pub async fn deploy(self: &Arc<Self>, deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
+    pub async fn deploy(self: &Arc<Self>, mut deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
         let FunctionName { namespace, name } = &deploy.name;
         audit::about(AuditedChange::new("deploy", format_args!("{namespace}/{name}"), Some(deploy.request)));
         self.allow(Some(namespace), Operation::ChangeFunction)?;
-        self.allow_code(&[&deploy.spec]).await?;
+        self.admit_code(vec![(deploy.name.clone(), &mut deploy.spec)]).await?;
         let name = deploy.name.clone();
         let expected = deploy.expected;
         let api = Arc::clone(self);
@@ -144,7 +145,7 @@ impl Api {
             self.add_base_image(&mut deploy, &progress).await?;
             apply_file_rules(&catalog, &deploy.name, &mut deploy.spec);
             self.prepare(&deploy, &progress).await?;
-            self.secure_code(&deploy.spec, &progress).await?;
+            self.secure_code(&deploy, &progress).await?;
         }
         progress.report("committing", "");
         let command = Command::PutFunction { name: deploy.name.clone(), spec: deploy.spec, expected: deploy.expected };
@@ -178,9 +179,11 @@ impl Api {
     }
 
     /// Copies all artifacts of a version to a majority of the voters.
-    pub(super) async fn secure_code(&self, spec: &FunctionSpec, progress: &Progress) -> Result<(), ApiError> {
+    pub(super) async fn secure_code(&self, deploy: &DeployRequest, progress: &Progress) -> Result<(), ApiError> {
         progress.report("copying", "to a majority of the voters");
-        for artifact in spec.artifacts().collect::<Vec<_>>() {
+        let mut artifacts: Vec<_> = deploy.spec.artifacts_without_asset_parts().collect();
+        artifacts.extend(self.list_new_asset_parts(deploy).await?);
+        for artifact in artifacts {
             let units = u32::try_from(artifact.size.div_ceil(BYTES_PER_SECURE_TIMEOUT)).unwrap_or(u32::MAX);
             self.parts.artifacts.secure(artifact, self.config.secure_timeout.saturating_mul(units)).await?;
         }

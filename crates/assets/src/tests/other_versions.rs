@@ -40,7 +40,7 @@ impl Fixture {
     }
 
     fn release(&mut self, previous: u64, files: &[&str], routes: Vec<(&str, RouteSpec)>) {
-        self.archive = self.store_archive(pack_files(files, "{}").unwrap());
+        self.store_packed(&pack_files(files, "{}").unwrap());
         let spec = FunctionSettings::default().into_spec(RuntimeKind::Static, self.archive);
         let mut content = ReleaseContent { functions: [(self.function.name.clone(), spec)].into(), ..<_>::default() };
         for (name, spec) in routes {

@@ -7,6 +7,7 @@ mod function_hosts; // whether NAME.localhost works
 mod release; // a manifest as one change
 mod rollback; // restores a release
 mod script; // which function a script is
+mod site; // packs and uploads static files
 mod takeover; // functions that belong to another project
 mod unbound_variables; // variables that a script reads, and does not get
 mod uncalled_handlers; // `scheduled` without a schedule, `queue` without a sender

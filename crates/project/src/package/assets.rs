@@ -1,24 +1,27 @@
 //! The archive of a function's static files. Everything in it becomes public, so files that belong to tools stay out.
 
+mod earlier_deploy; // what the last deploy of a folder has checked and packed
 mod ignore_files; // .assetsignore, and .gitignore in a project's own folder
 mod private_files; // credentials and backups
 
 use std::{
     collections::HashSet,
-    fs, io,
+    fs, io, mem,
     path::{Path, PathBuf},
 };
 
 use bytesize::ByteSize;
 use ignore::DirEntry;
+pub use onrush_assets::PackedSite;
 use onrush_assets::{
-    IgnoreFile, IgnoreList, MAX_FILES, MAX_SITE_BYTES, NotFound, SiteOptions, SiteSource, SourceFile, is_built_code,
+    ContentHash, IgnoreFile, IgnoreList, MAX_FILES, MAX_SITE_BYTES, NotFound, SiteOptions, SitePlan, SiteSource,
+    SourceFile, is_built_code,
 };
-use onrush_types::{Code, decode_text};
+use onrush_types::{ArtifactRef, Code, decode_text};
 
-use self::ignore_files::SiteWalk;
+use self::{earlier_deploy::EarlierDeploy, ignore_files::SiteWalk};
 use super::credentials::{self, CredentialPolicy};
-use crate::{Note, ProjectError, Report, artifact::LocalArtifact, join_names, manifest::AssetFolder};
+use crate::{Note, ProjectError, Report, join_names, local_cache::LocalCache, manifest::AssetFolder};
 
 /// Lists further files that are left out, in the syntax of `.gitignore`.
 const IGNORE_FILE: &str = ".assetsignore";
@@ -35,23 +38,23 @@ const SERVER_EXTENSIONS: [&str; 6] = ["asp", "aspx", "cgi", "jsp", "php", "phtml
 /// Maximum size of `_headers` and of `_redirects`.
 const MAX_RULE_FILE_BYTES: u64 = 1 << 20;
 
-/// Sites with fewer files are packed too quickly for a report of progress.
+/// Fewer files are packed too quickly for a report of progress.
 const REPORTED_FILES: usize = 5_000;
-
-/// An archive, with the paths of its files.
-#[derive(Debug, Clone)]
-pub struct LocalSite {
-    /// What is uploaded.
-    pub archive: LocalArtifact,
-    /// Each starts with `/`.
-    pub paths: Vec<String>,
-}
 
 /// The checked files of a folder, before they are packed.
 pub struct ListedSite {
     directory: PathBuf,
+    earlier: EarlierDeploy,
     /// What is packed.
     pub source: SiteSource,
+}
+
+/// A site whose rules are checked too.
+pub struct PlannedSite {
+    directory: PathBuf,
+    earlier: EarlierDeploy,
+    /// Its archives.
+    pub plan: SitePlan,
 }
 
 /// Lists a folder. `code` is the function's own source, which is never published.
@@ -59,8 +62,19 @@ pub struct ListedSite {
 /// # Errors
 /// The folder is missing, empty or too large, or has a private file, or an invalid name or link. The message names it.
 pub fn list(folder: &AssetFolder, code: Option<&Path>, report: Report<'_>) -> Result<ListedSite, ProjectError> {
+    list_with_cache(folder, code, earlier_deploy::open_cache(), report)
+}
+
+fn list_with_cache(
+    folder: &AssetFolder,
+    code: Option<&Path>,
+    cache: LocalCache,
+    report: Report<'_>,
+) -> Result<ListedSite, ProjectError> {
     let directory = &folder.directory;
-    let listing = FolderListing::read(folder, code, report).map_err(|refusal| refusal.into_error(directory))?;
+    let mut earlier = EarlierDeploy::load(cache, directory);
+    let listing = FolderListing::read(folder, code, mem::take(&mut earlier.harmless), report);
+    let listing = listing.map_err(|refusal| refusal.into_error(directory))?;
     let invalid = |why: String| FolderRefusal::from(why).into_error(directory);
     listing.check_options(&folder.options, code.is_some()).map_err(invalid)?;
     listing.report_omissions(directory, report);
@@ -72,24 +86,44 @@ pub fn list(folder: &AssetFolder, code: Option<&Path>, report: Report<'_>) -> Re
         ignored: listing.ignore_files,
         files: listing.files,
     };
-    Ok(ListedSite { directory: directory.clone(), source })
+    earlier.harmless = listing.harmless;
+    Ok(ListedSite { directory: directory.clone(), earlier, source })
 }
 
 impl ListedSite {
-    /// Compresses the files. For a large site, `on_progress` gets a line for each step.
+    /// # Errors
+    /// A rule is invalid.
+    pub fn plan(self) -> Result<PlannedSite, ProjectError> {
+        let Self { directory, earlier, source } = self;
+        let plan = SitePlan::new(source).map_err(|why| FolderRefusal::from(why.to_string()).into_error(&directory))?;
+        Ok(PlannedSite { directory, earlier, plan })
+    }
+}
+
+impl PlannedSite {
+    /// The archives that an earlier deploy from this machine has made of the same files.
+    pub fn list_unchanged(&self) -> Vec<ArtifactRef> {
+        self.plan.select_archives(&self.earlier.archives).into_values().collect()
+    }
+
+    /// Compresses the files that have changed, and those of the unchanged archives that are `missing` on the cluster.
+    /// For many files, `on_progress` gets a line for each step.
     ///
     /// # Errors
-    /// A rule is invalid, or a file cannot be read.
-    pub fn pack(self, on_progress: impl Fn(String)) -> Result<LocalSite, ProjectError> {
-        let Self { directory, source } = self;
-        let paths: Vec<_> = source.files.iter().map(|file| file.path.clone()).collect();
-        let packed = onrush_assets::pack(source, |done| {
-            if paths.len() >= REPORTED_FILES {
-                on_progress(format!("{}: compressing, {done} of {} files", directory.display(), paths.len()));
+    /// A file cannot be read, or the temporary folder is full.
+    pub fn pack(self, missing: &[ArtifactRef], on_progress: &(dyn Fn(String) + Sync)) -> Result<PackedSite, ProjectError> {
+        let Self { directory, mut earlier, plan } = self;
+        earlier.archives.retain(|_, archive| !missing.contains(archive));
+        let packed = plan.pack(&earlier.archives, &|done, all| {
+            if all >= REPORTED_FILES {
+                on_progress(format!("{}: compressing, {done} of {all} files", directory.display()));
             }
         });
-        let bytes = packed.map_err(|error| FolderRefusal::from(error.to_string()).into_error(&directory))?;
-        Ok(LocalSite { archive: LocalArtifact::new(&directory, bytes)?, paths })
+        let packed = packed.map_err(|error| FolderRefusal::from(error.to_string()).into_error(&directory))?;
+
+        earlier.archives.clone_from(&packed.known);
+        earlier.save();
+        Ok(packed)
     }
 }
 
@@ -132,6 +166,14 @@ struct FolderListing {
     code: Option<PathBuf>,
     files: Vec<SourceFile>,
     bytes: u64,
+    /// The contents among `files` in which nothing private was found.
+    harmless: HashSet<ContentHash>,
+    /// The same of the last deploy. These are not searched again.
+    known_harmless: HashSet<ContentHash>,
+    /// The depth of the link that the walk is at or below.
+    link_depth: Option<usize>,
+    /// The files that were reached through a link, as indices of `files`.
+    linked: Vec<usize>,
     left_out: Vec<String>,
     ignored_by_git: Vec<String>,
     hidden: Vec<String>,
@@ -139,7 +181,7 @@ struct FolderListing {
 }
 
 impl FolderListing {
-    fn read(folder: &AssetFolder, code: Option<&Path>, report: Report<'_>) -> Result<Self, FolderRefusal> {
+    fn read(folder: &AssetFolder, code: Option<&Path>, known_harmless: HashSet<ContentHash>, report: Report<'_>) -> Result<Self, FolderRefusal> {
         let root = folder.directory.canonicalize().ok().filter(|root| root.is_dir()).ok_or_else(|| {
             "there is no such folder. Check the path; if a command creates it, set `build` and run `onrush up`"
                 .to_owned()
@@ -151,18 +193,22 @@ impl FolderListing {
         }
 
         let walk = SiteWalk::new(&root, &folder.project)?;
-        let mut listing = Self { root, code, ..Self::default() };
-        let mut visited = HashSet::from([listing.root.clone()]);
+        let mut listing = Self { root, code, known_harmless, ..Self::default() };
+        let mut folders = vec![listing.root.clone()];
+        let mut visited = HashSet::from([listing.root.clone().into_os_string()]);
         for entry in walk.entries() {
             let entry = entry.map_err(|error| format!("{error}; remove it, or list it in {IGNORE_FILE}"))?;
             listing.add(&entry, &walk)?;
-            visited.insert(entry.into_path());
+            if entry.file_type().is_some_and(|kind| kind.is_dir()) {
+                folders.push(entry.path().to_owned());
+            }
+            visited.insert(entry.into_path().into_os_string());
         }
-        let own_rules = walk.read_own_rules(&visited)?;
+        let own_rules = walk.read_own_rules(&folders)?;
         listing.refuse_private_files(&IgnoreList::new(&own_rules)?)?;
-        listing.ignore_files = [walk.read_git_rules(&visited)?, own_rules].concat();
-        listing.hidden = walk.list_hidden(&visited);
-        listing.ignored_by_git = walk.list_ignored_by_git(visited);
+        listing.ignore_files = [walk.read_git_rules(&folders)?, own_rules].concat();
+        listing.hidden = walk.list_hidden(&folders, &visited);
+        listing.ignored_by_git = walk.list_ignored_by_git(folders, &visited);
 
         if listing.files.is_empty() {
             listing.report_omissions(&folder.directory, report);
@@ -175,7 +221,8 @@ impl FolderListing {
     /// `rules` are those of [`IGNORE_FILE`].
     fn refuse_private_files(&self, rules: &IgnoreList) -> Result<(), String> {
         let unconfirmed = self.files.iter().filter(|file| !rules.includes_by_name(&file.path));
-        let found: Vec<_> = unconfirmed.filter_map(|file| Some((&file.path, private_files::classify(file)?))).collect();
+        let classify = |file: &SourceFile| private_files::classify(file, self.harmless.contains(&file.hash));
+        let found: Vec<_> = unconfirmed.filter_map(|file| Some((&file.path, classify(file)?))).collect();
         let Some((first, _)) = found.first() else { return Ok(()) };
         let names: Vec<_> = found.iter().map(|(path, kind)| format!("{} ({kind})", &path[1..])).collect();
         let rule = ignore_files::rule_for(first);
@@ -188,8 +235,11 @@ impl FolderListing {
 
     /// Refuses a link to a file that is not published under its own name.
     fn check_links(&self) -> Result<(), String> {
+        if self.linked.is_empty() {
+            return Ok(());
+        }
         let own_locations: HashSet<_> = self.files.iter().map(|file| self.root.join(&file.path[1..])).collect();
-        match self.files.iter().find(|file| !own_locations.contains(&file.location)) {
+        match self.linked.iter().map(|index| &self.files[*index]).find(|file| !own_locations.contains(&file.location)) {
             Some(link) => Err(format!("{} is a link to a file that is left out; remove it", link.path)),
             None => Ok(()),
         }
@@ -197,14 +247,23 @@ impl FolderListing {
 
     fn add(&mut self, entry: &DirEntry, walk: &SiteWalk) -> Result<(), FolderRefusal> {
         let relative = entry.path().strip_prefix(&self.root).unwrap_or(entry.path());
-        let refuse = |why: &str| format!("{relative:?} {why}; remove it, or list it in {IGNORE_FILE}").into();
+        let refuse =
+            |why: &str| FolderRefusal::from(format!("{relative:?} {why}; remove it, or list it in {IGNORE_FILE}"));
         let name = relative.to_str().filter(|name| !name.contains(|sign: char| sign.is_control() || sign == '\\'));
         let name = name.ok_or_else(|| refuse("has a backslash, a control character or invalid UTF-8 in its name"))?;
-        let location = entry.path().canonicalize().map_err(|error| refuse(&format!("cannot be read: {error}")))?;
-        let Some(target) = location.strip_prefix(&self.root).ok().filter(|target| walk.is_published(target)) else {
-            return Err(refuse("is a link that leaves the published files"));
+        let unreadable = |error: io::Error| refuse(&format!("cannot be read: {error}"));
+
+        let outer_link = self.link_depth.filter(|depth| *depth < entry.depth());
+        self.link_depth = outer_link.or(entry.path_is_symlink().then_some(entry.depth()));
+        let is_linked = self.link_depth.is_some();
+        let location = if is_linked { entry.path().canonicalize().map_err(unreadable)? } else { entry.path().into() };
+        let target = if is_linked {
+            let target = location.strip_prefix(&self.root).ok().filter(|target| walk.is_published(target));
+            target.ok_or_else(|| refuse("is a link that leaves the published files"))?
+        } else {
+            relative
         };
-        let metadata = fs::metadata(&location).map_err(|error| refuse(&format!("cannot be read: {error}")))?;
+        let metadata = fs::metadata(&location).map_err(unreadable)?;
         let is_code = self.code.as_ref() == Some(&location);
         if is_code && (metadata.is_dir() || entry.depth() > 1) {
             let why =
@@ -225,19 +284,35 @@ impl FolderListing {
             return Err(refuse("is code for a server, and would be published as text"));
         }
 
-        if credentials::classify_file(target, &location) == Some(CredentialPolicy::LeaveOut) {
+        if credentials::classify_name(target) == Some(CredentialPolicy::LeaveOut) {
             self.left_out.push(name.to_owned());
             return Ok(());
         }
         self.bytes += metadata.len();
-        self.files.push(SourceFile { path: format!("/{name}"), location });
-        self.check_size(name)
+        self.check_size(name)?;
+        self.add_file(SourceFile::read(format!("/{name}"), location.clone()).map_err(unreadable)?, target);
+        Ok(())
     }
 
+    /// `target` is the file's own path in the folder.
+    fn add_file(&mut self, file: SourceFile, target: &Path) {
+        if self.known_harmless.contains(&file.hash) || private_files::has_harmless_content(&file.location) {
+            self.harmless.insert(file.hash);
+        } else if credentials::classify_file(target, &file.location) == Some(CredentialPolicy::LeaveOut) {
+            self.left_out.push(file.path[1..].to_owned());
+            return;
+        }
+        if self.link_depth.is_some() {
+            self.linked.push(self.files.len());
+        }
+        self.files.push(file);
+    }
+
+    /// Before `last_file` is read.
     fn check_size(&self, last_file: &str) -> Result<(), FolderRefusal> {
         let excess = if self.bytes > MAX_SITE_BYTES {
             format!("with {last_file}, the files have more than {}", ByteSize(MAX_SITE_BYTES))
-        } else if self.files.len() > MAX_FILES {
+        } else if self.files.len() >= MAX_FILES {
             format!("it has more than {MAX_FILES} files")
         } else {
             return Ok(());
@@ -315,8 +390,8 @@ mod tests {
     }
 
     fn publish(folder: &Path, code: Option<&Path>) -> Result<Vec<String>, String> {
-        let site = list(&AssetFolder::new(folder.to_owned()), code, &drop);
-        let site = site.and_then(|site| site.pack(drop));
+        let site = list_with_cache(&AssetFolder::new(folder.to_owned()), code, LocalCache::new(None, 0), &drop);
+        let site = site.and_then(|site| site.plan()?.pack(&[], &drop));
         site.map(|site| site.paths).map_err(|error| format!("{error:?}"))
     }
 
@@ -400,7 +475,7 @@ mod tests {
             fs::write(project.path().join(folder).join(".gitignore"), "*").unwrap();
         }
         let folder = |directory: &str| AssetFolder::new(directory.into()).below(project.path());
-        let listing = |directory| FolderListing::read(&folder(directory), None, &drop).ok().unwrap();
+        let listing = |directory| FolderListing::read(&folder(directory), None, HashSet::new(), &drop).ok().unwrap();
         let paths = |directory| listing(directory).files.into_iter().map(|file| file.path).collect::<Vec<_>>();
 
         assert_eq!(paths("."), ["/index.html"]);

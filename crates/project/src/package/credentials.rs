@@ -70,6 +70,8 @@ const CLUSTER_TOKEN_LENGTH: usize = 64;
 const SERVICE_TOKENS: [(&str, usize); 5] =
     [("AKIA", 16), ("ghp_", 36), ("github_pat_", 36), ("xoxb-", 36), ("sk_live_", 24)];
 
+const PEM_START: &str = "-----BEGIN ";
+
 /// What happens to a file that may hold credentials, unless `.onrushignore` names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CredentialPolicy {
@@ -149,6 +151,10 @@ fn has_suspicious_name(file: &str) -> bool {
 }
 
 pub(super) fn classify_text(text: &str) -> Option<CredentialPolicy> {
+    // Most texts have none of these, which this search finds out many times faster than the ones below.
+    let mut starts = CLUSTER_TOKEN_PREFIXES.into_iter().chain(SERVICE_TOKENS.map(|(prefix, _)| prefix)).chain([PEM_START]);
+    starts.find(|start| memchr::memmem::find(text.as_bytes(), start.as_bytes()).is_some())?;
+
     let is_token_part = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
     let has_token = |prefix: &str, length: usize| {
         let mut tokens = text.split(prefix).skip(1).filter_map(|rest| rest.split(|char| !is_token_part(char)).next());
@@ -171,7 +177,7 @@ pub(super) fn classify_text(text: &str) -> Option<CredentialPolicy> {
 fn has_private_key(text: &str) -> bool {
     const LINE_LENGTH: usize = 40;
     const MAX_DISTANCE: usize = 256;
-    text.split("-----BEGIN ").skip(1).filter_map(|rest| rest.split_once("-----")).any(|(label, body)| {
+    text.split(PEM_START).skip(1).filter_map(|rest| rest.split_once("-----")).any(|(label, body)| {
         let start = &body.as_bytes()[..body.len().min(MAX_DISTANCE)];
         let mut lines = start.split(|byte| !byte.is_ascii_alphanumeric() && !b"+/".contains(byte));
         label.contains("PRIVATE KEY") && lines.any(|line| line.len() >= LINE_LENGTH)

@@ -152,7 +152,7 @@ mod tests {
         let project = write_project(files);
         let site = list(&AssetFolder::new(directory.into()).below(project.path()), None, &drop).unwrap();
         let rule = site.source.headers.trim().lines().next().unwrap_or_default().to_owned();
-        (site.pack(drop).unwrap().paths, rule)
+        (site.source.files.into_iter().map(|file| file.path).collect(), rule)
     }
 
     #[test]

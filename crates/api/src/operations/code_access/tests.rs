@@ -86,3 +86,43 @@ async fn own_and_unused_code_needs_no_upload_to_this_node() {
     assert_eq!(blog.release(artifact, false).await, 200);
     assert_eq!(blog.deploy(bench.artifacts.add(b"uploaded through another node")).await, Ok(()));
 }
+
+/// An archive of static files without content, whose trailer is text too.
+fn archive(index: &serde_json::Value) -> &'static str {
+    let index = format!("{:256}", index.to_string());
+    format!("{index}\0\x01\0\0\0\0\0\0onrush-assets-1\n").leak()
+}
+
+#[tokio::test]
+async fn the_parts_of_another_namespaces_site_need_their_upload_too() {
+    let (bench, _) = start().await;
+    let part_text = archive(&json!({ "files": { "/a": { "tag": "1", "plain": { "at": 0, "size": 0 } } } }));
+    let part = bench.artifacts.add(part_text.as_bytes());
+    let code = bench.artifacts.add(b"code of both");
+    let site = |redirects: &str| {
+        let list = bench.artifacts.add(archive(&json!({ "redirects": redirects, "parts": [part] })).as_bytes());
+        json!({ "digest": code.digest, "assets": list })
+    };
+    let shop = Deployer::new(&bench, "shop", &["shop:deploy"]).await;
+    let (status, body) = shop.send("PUT", "/v1/namespaces/shop/functions/site", site("").to_string()).await;
+    assert!(status < 300 && body.contains(&format!("\"asset_parts_size\":{}", part.size)), "{body}");
+
+    // The list is the caller's own, but names a part of which it knows only the digest.
+    let blog = Deployer::new(&bench, "blog", &["blog:deploy", "*:read"]).await;
+    assert_eq!(blog.upload(code, "code of both").await, 200);
+    let requests = [
+        ("PUT", "/v1/namespaces/blog/functions/copy", site("/b /a")),
+        ("POST", "/v1/namespaces/blog/releases", json!({ "functions": { "copy": site("/c /a") } })),
+    ];
+    for (method, path, document) in &requests {
+        let (status, body) = blog.send(method, path, document.to_string()).await;
+        assert!(status == 404 && body.contains(&part.digest.to_string()), "{body}");
+    }
+    assert_eq!(blog.send("GET", &format!("/v1/artifacts/{}", part.digest), String::new()).await.0, 404);
+
+    assert_eq!(blog.upload(part, part_text).await, 200);
+    for (method, path, document) in &requests {
+        let (status, body) = blog.send(method, path, document.to_string()).await;
+        assert!(status < 300, "{body}");
+    }
+}

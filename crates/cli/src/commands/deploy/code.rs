@@ -9,8 +9,8 @@ use onrush_project::{
     package::{
         self, PackageFiles,
         adapters::Adapter,
-        assets::LocalSite,
-        framework_site, inspection, node_modules,
+        assets::PackedSite,
+        inspection, node_modules,
         python::{self, PythonPlatform, PythonProject, VersionPin},
     },
 };
@@ -21,7 +21,10 @@ use onrush_types::{
 };
 use serde::Serialize;
 
-use super::upload::{find_missing, upload_local, upload_stream};
+use super::{
+    site::{read_site, upload_site},
+    upload::{find_missing, upload_local, upload_stream},
+};
 use crate::{
     client::ApiClient,
     commands::CommandContext,
@@ -84,27 +87,8 @@ async fn pack_code(context: &CommandContext, key: &SourceKey, command: &str) -> 
     Ok(if files.is_large() && supports_parts(context).await? { files.pack_in_parts()? } else { files.pack()? })
 }
 
-async fn supports_parts(context: &CommandContext) -> Result<bool, CliError> {
+pub(super) async fn supports_parts(context: &CommandContext) -> Result<bool, CliError> {
     Ok(describe_platform(context, None).await?.level >= u32::from(Feature::SafeDefaults.since().0))
-}
-
-/// Older nodes cannot read an archive that has its ignore rules, or `function-gets-navigations`.
-async fn read_site(context: &CommandContext, folder: &AssetFolder, code: Option<&Path>) -> Result<LocalSite, CliError> {
-    let mut site = framework_site::list(folder, code, &output::print_note)?;
-    let gives_navigations = folder.options.function_gets_navigations;
-    if !site.source.ignored.is_empty() || gives_navigations {
-        let level = context.connect().await?.brief_status().await?.level;
-        if level < u32::from(Feature::SafeDefaults.since().0) {
-            site.source.ignored.clear();
-            if gives_navigations {
-                let why = "assets: `function-gets-navigations`, which Wrangler's compatibility dates before 2025-04-01 \
-                           imply, needs cluster version 10; finish the upgrade of the cluster";
-                return Err(CliError::new(Code::Conflict, why));
-            }
-        }
-    }
-    let progress = ProgressReporter::new(context.format);
-    Ok(site.pack(|line| progress.start_part(line))?)
 }
 
 /// A function to deploy.
@@ -113,7 +97,7 @@ pub(super) struct FunctionToDeploy {
     pub(super) spec: FunctionSpec,
     files: Vec<LocalArtifact>,
     image: Option<LocalImage>,
-    site: Option<LocalSite>,
+    site: Option<PackedSite>,
 }
 
 /// What a function's code consists of.
@@ -144,17 +128,20 @@ impl FunctionToDeploy {
             CodeSource::Image { name, directory, .. } => Some(directory.join(name)),
         };
         let site = match assets {
-            Some(folder) => Some(read_site(context, &folder, code.as_deref()).await?),
+            Some(folder) => Some(Box::pin(read_site(context, &folder, code.as_deref())).await?),
             None => None,
         };
+        if let Some(site) = site.as_ref().filter(|site| site.known.len() > 1) {
+            check_size_of_parts(context, &name, site.known.values().copied().collect()).await?;
+        }
         let mut function = match &site {
             Some(site) if code.is_none() => {
-                let spec = settings.into_spec(RuntimeKind::Static, site.archive.id);
+                let spec = settings.into_spec(RuntimeKind::Static, site.archive);
                 Self { name, spec, files: Vec::new(), image: None, site: None }
             }
             _ => Box::pin(Self::read_code(context, name, source, settings, cache)).await?,
         };
-        function.spec.assets = site.as_ref().map(|site| site.archive.id);
+        function.spec.assets = site.as_ref().map(|site| site.archive);
         function.site = site;
         Ok(function)
     }
@@ -201,7 +188,7 @@ impl FunctionToDeploy {
             Some(code) => code,
             None => {
                 let code = pack_code(context, &key, settings.command.as_deref().unwrap_or_default()).await?;
-                check_size_of_parts(context, &name, &code).await?;
+                check_size_of_parts(context, &name, code.parts.iter().map(|part| part.id).collect()).await?;
                 cache.code.push((key.clone(), code.clone()));
                 code
             }
@@ -326,13 +313,17 @@ impl FunctionToDeploy {
         uploaded: &mut Vec<ArtifactRef>,
     ) -> Result<(), CliError> {
         self.check_cluster_version(client).await?;
+        let name = self.name.to_string();
+        if let Some(site) = &self.site {
+            upload_site(client, &name, site, progress, uploaded).await?;
+        }
+
         let parts = self.files.iter().flat_map(|file| &file.parts).map(|part| part.id);
         let artifacts: Vec<_> = self.spec.artifacts().chain(parts).filter(|it| !uploaded.contains(it)).collect();
         uploaded.extend(&artifacts);
         let mut missing = find_missing(client, &artifacts).await?;
 
-        let name = self.name.to_string();
-        for file in self.files.iter().chain(self.site.as_ref().map(|site| &site.archive)) {
+        for file in &self.files {
             let mut needed: Vec<_> = file.parts.iter().chain([file]).collect();
             needed.retain(|part| missing.extract_if(.., |artifact| *artifact == part.id).count() > 0);
             if !needed.is_empty() {
@@ -365,7 +356,6 @@ impl FunctionToDeploy {
         match layers.iter().position(|layer| *layer == artifact) {
             Some(index) => format!("layer {} of {}, ", index + 1, layers.len()),
             None if process.dependencies == Some(artifact) => "dependencies, ".to_owned(),
-            None if self.spec.assets == Some(artifact) => "static files, ".to_owned(),
             None if self.spec.is_image() => "configuration, ".to_owned(),
             None => String::new(),
         }
@@ -381,12 +371,12 @@ async fn describe_platform(context: &CommandContext, runtime: Option<ManagedRunt
 async fn check_size_of_parts(
     context: &CommandContext,
     name: &FunctionName,
-    code: &LocalArtifact,
+    parts: Vec<ArtifactRef>,
 ) -> Result<(), CliError> {
-    if code.parts.is_empty() {
+    if parts.is_empty() {
         return Ok(());
     }
-    let size: u64 = code.parts.iter().map(|part| part.id.size).sum();
+    let size: u64 = parts.iter().map(|part| part.size).sum();
     let limit = describe_platform(context, None).await?.max_artifact_bytes;
     if size <= limit {
         return Ok(());

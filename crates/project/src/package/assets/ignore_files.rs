@@ -3,6 +3,7 @@
 
 use std::{
     collections::HashSet,
+    ffi::OsString,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -39,12 +40,12 @@ impl SiteWalk {
     }
 
     /// The hidden folders, scripts, styles and fonts that are left out of a build's output, sorted.
-    pub(super) fn list_hidden(&self, visited: &HashSet<PathBuf>) -> Vec<String> {
-        let folders = visited.iter().filter(|_| !self.is_project).filter_map(|path| path.read_dir().ok());
+    pub(super) fn list_hidden(&self, folders: &[PathBuf], visited: &HashSet<OsString>) -> Vec<String> {
+        let folders = folders.iter().filter(|_| !self.is_project).filter_map(|path| path.read_dir().ok());
         let hidden = folders.flatten().flatten().filter_map(|entry| {
             let (path, name) = (entry.path(), entry.file_name().into_string().ok()?);
             let may_be_loaded = || is_code(&name) || (path.is_dir() && !TOOL_FOLDERS.contains(&name.as_str()));
-            let is_left_out = name.starts_with('.') && !visited.contains(&path) && may_be_loaded();
+            let is_left_out = name.starts_with('.') && !visited.contains(path.as_os_str()) && may_be_loaded();
             is_left_out.then(|| path.strip_prefix(&self.root).unwrap_or(&path).display().to_string())
         });
         let mut hidden: Vec<_> = hidden.collect();
@@ -73,28 +74,29 @@ impl SiteWalk {
         walk
     }
 
-    /// The entries that only Git's rules have left out. `visited` has the root and [`Self::entries`].
-    pub(super) fn list_ignored_by_git(&self, visited: HashSet<PathBuf>) -> Vec<String> {
+    /// The entries that only Git's rules have left out. `visited` has the root and [`Self::entries`], and
+    /// `folders` the folders among them.
+    pub(super) fn list_ignored_by_git(&self, folders: Vec<PathBuf>, visited: &HashSet<OsString>) -> Vec<String> {
         if !self.is_project {
             return Vec::new();
         }
-        let folders = visited.clone();
-        let walk = self.builder(move |path| path.parent().is_some_and(|parent| folders.contains(parent)));
-        let ignored = walk.build().flatten().filter(|entry| !visited.contains(entry.path()));
+        let folders: HashSet<_> = folders.into_iter().map(PathBuf::into_os_string).collect();
+        let walk = self.builder(move |path| path.parent().is_some_and(|parent| folders.contains(parent.as_os_str())));
+        let ignored = walk.build().flatten().filter(|entry| !visited.contains(entry.path().as_os_str()));
         ignored.filter_map(|entry| Some(entry.path().strip_prefix(&self.root).ok()?.display().to_string())).collect()
     }
 
-    pub(super) fn read_own_rules(&self, visited: &HashSet<PathBuf>) -> Result<Vec<IgnoreFile>, String> {
-        self.read_rules(IGNORE_FILE, visited)
+    pub(super) fn read_own_rules(&self, folders: &[PathBuf]) -> Result<Vec<IgnoreFile>, String> {
+        self.read_rules(IGNORE_FILE, folders)
     }
 
-    pub(super) fn read_git_rules(&self, visited: &HashSet<PathBuf>) -> Result<Vec<IgnoreFile>, String> {
-        if self.is_project { self.read_rules(".gitignore", visited) } else { Ok(Vec::new()) }
+    pub(super) fn read_git_rules(&self, folders: &[PathBuf]) -> Result<Vec<IgnoreFile>, String> {
+        if self.is_project { self.read_rules(".gitignore", folders) } else { Ok(Vec::new()) }
     }
 
     /// The files with this name, outer ones first.
-    fn read_rules(&self, name: &str, visited: &HashSet<PathBuf>) -> Result<Vec<IgnoreFile>, String> {
-        let mut folders: Vec<_> = visited.iter().filter(|path| path.join(name).is_file()).collect();
+    fn read_rules(&self, name: &str, folders: &[PathBuf]) -> Result<Vec<IgnoreFile>, String> {
+        let mut folders: Vec<_> = folders.iter().filter(|path| path.join(name).is_file()).collect();
         folders.sort();
         let mut files = Vec::new();
         for folder in folders {

@@ -52,17 +52,28 @@ const BACKUP_EXTENSIONS: [&str; 9] = ["backup", "bak", "dump", "old", "onrush", 
 const ARCHIVE_EXTENSIONS: [&str; 9] = ["7z", "bz2", "gz", "rar", "tar", "tgz", "xz", "zip", "zst"];
 const BACKUP_WORDS: [&str; 4] = ["backup", "backups", "dump", "dumps"];
 
-/// What the file is, if it is private. Packing reports an unreadable one.
-pub(super) fn classify(file: &SourceFile) -> Option<&'static str> {
+/// What the file is, if it is private. `is_harmless` is the result of [`has_harmless_content`].
+pub(super) fn classify(file: &SourceFile, is_harmless: bool) -> Option<&'static str> {
     let name = Path::new(&file.path[1..]);
-    if credentials::classify_file(name, &file.location).is_some() {
+    let policy =
+        if is_harmless { credentials::classify_name(name) } else { credentials::classify_file(name, &file.location) };
+    if policy.is_some() {
         return Some(CREDENTIALS);
     }
     if has_backup_name(&file.path.to_lowercase()) {
         return Some(BACKUP);
     }
+    if is_harmless { None } else { classify_format(&file.location) }
+}
 
-    let mut opened = File::open(&file.location).ok()?;
+/// Whether a file with this content is private only if its name says so.
+pub(super) fn has_harmless_content(location: &Path) -> bool {
+    credentials::classify_file(Path::new("file"), location).is_none() && classify_format(location).is_none()
+}
+
+/// Packing reports an unreadable file.
+fn classify_format(location: &Path) -> Option<&'static str> {
+    let mut opened = File::open(location).ok()?;
     let head = read_head(&mut opened)?;
     opened.rewind().ok()?;
     if head.starts_with(ZIP_MAGIC) {
@@ -75,7 +86,7 @@ pub(super) fn classify(file: &SourceFile) -> Option<&'static str> {
 }
 
 fn read_head(content: &mut impl Read) -> Option<Vec<u8>> {
-    let mut head = Vec::new();
+    let mut head = Vec::with_capacity(HEAD_BYTES as usize);
     content.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
     Some(head)
 }
@@ -118,7 +129,7 @@ fn has_url_with_password(text: &str) -> bool {
             || host.split('.').any(|label| label == "example");
         Some(!is_sample)
     };
-    text.match_indices("://").any(|(at, _)| is_private(at) == Some(true))
+    memchr::memmem::find_iter(text.as_bytes(), "://").any(|at| is_private(at) == Some(true))
 }
 
 /// `path` is in lower case.

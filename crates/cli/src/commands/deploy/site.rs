@@ -1,0 +1,59 @@
+//! The static files of a function: packs and uploads the parts that the cluster lacks.
+
+use std::path::Path;
+
+use futures::{StreamExt as _, stream};
+use onrush_project::{
+    manifest::AssetFolder,
+    package::{assets::PackedSite, framework_site},
+};
+use onrush_types::{ArtifactRef, Code};
+
+use super::{code::supports_parts, upload::{find_missing, upload_stream}};
+use crate::{client::ApiClient, commands::CommandContext, error::CliError, output, progress::ProgressReporter};
+
+/// `code` is the function's own source.
+pub(super) async fn read_site(
+    context: &CommandContext,
+    folder: &AssetFolder,
+    code: Option<&Path>,
+) -> Result<PackedSite, CliError> {
+    let mut site = framework_site::list(folder, code, &output::print_note)?.plan()?;
+    let gives_navigations = folder.options.function_gets_navigations;
+    if (site.plan.uses_new_format() || gives_navigations) && !supports_parts(context).await? {
+        if gives_navigations {
+            let why = "assets: `function-gets-navigations`, which Wrangler's compatibility dates before 2025-04-01 \
+                       imply, needs cluster version 10; finish the upgrade of the cluster";
+            return Err(CliError::new(Code::Conflict, why));
+        }
+        site.plan.downgrade();
+    }
+
+    let mut missing = site.list_unchanged();
+    if !missing.is_empty() {
+        missing = find_missing(&context.connect().await?, &missing).await?;
+    }
+    let progress = ProgressReporter::new(context.format);
+    Ok(site.pack(&missing, &|line| progress.start_part(line))?)
+}
+
+/// Uploads the archives that are neither on the cluster nor in `uploaded`. Adds them there, and the site's own.
+pub(super) async fn upload_site(
+    client: &ApiClient,
+    function: &str,
+    site: &PackedSite,
+    progress: &ProgressReporter,
+    uploaded: &mut Vec<ArtifactRef>,
+) -> Result<(), CliError> {
+    let new: Vec<_> = site.written.iter().map(|archive| archive.id).filter(|id| !uploaded.contains(id)).collect();
+    uploaded.extend(new.iter().chain([&site.archive]));
+    let missing = find_missing(client, &new).await?;
+    if !missing.is_empty() {
+        progress.start_upload(function, "static files, ", missing.iter().map(|archive| archive.size).sum());
+    }
+    for archive in site.written.iter().filter(|archive| missing.contains(&archive.id)) {
+        let chunks = stream::iter(archive.clone().into_chunks()).boxed();
+        upload_stream(client, archive.id, chunks, progress.upload_counter()).await?;
+    }
+    Ok(())
+}
