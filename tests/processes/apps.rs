@@ -11,6 +11,7 @@ mod function_calls;
 mod javascript_bindings;
 mod migrations;
 mod releases;
+mod site_parts;
 mod sql;
 mod waiting_room;
 

@@ -144,7 +144,8 @@ impl Assets {
             return None;
         }
         let Lookup::File(file) = site.look_up(&path) else { return None };
-        let FileHead { response, archive, content, range } = file_head(&site, file, StatusCode::OK, &path, request.parts);
+        let FileHead { response, archive, content, range } =
+            file_head(&site, file, StatusCode::OK, &path, request.parts);
         let body = self.cache.loaded_range(archive, content, range)?;
         self.metrics.count_response(response.status());
         Some(response.map(|()| body))

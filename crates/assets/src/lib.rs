@@ -38,7 +38,9 @@ pub use self::{
     lookup::Requester,
     media_type::is_code,
     options::{HtmlHandling, NotFound, SiteOptions},
-    pack::{ContentHash, KnownArchives, MAX_FILES, MAX_SITE_BYTES, PackError, PackedSite, SitePlan, SiteSource, SourceFile},
+    pack::{
+        ContentHash, KnownArchives, MAX_FILES, MAX_SITE_BYTES, PackError, PackedSite, SitePlan, SiteSource, SourceFile,
+    },
     site::RuleError,
     static_runtime::StaticRuntime,
 };

@@ -195,7 +195,8 @@ impl SitePlan {
 
     /// For each part, the hash of all that its archive is made from.
     fn list_keys(&self) -> Vec<ContentHash> {
-        let rules = if self.parts.len() == 1 { serde_json::to_vec(&self.rules).unwrap_or_default() } else { Vec::new() };
+        let rules =
+            if self.parts.len() == 1 { serde_json::to_vec(&self.rules).unwrap_or_default() } else { Vec::new() };
         let hash_part = |part: &Range<usize>| {
             let mut hasher = blake3::Hasher::new();
             hasher.update(&rules).update(&[0]);

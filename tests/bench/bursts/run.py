@@ -17,6 +17,7 @@ from load_matrix import floods, load_component, load_handler, load_script, load_
 from machines import idle_nodes, many_idle_nodes, new_worker
 from programs import broken_node, from_zero, resume
 from queues import backlog, keyed
+from sites import site_change
 from stores import drain, long_drain, many_calls, many_keys, most_keys
 
 CASES: dict[str, Callable[[Path], Figures]] = {
@@ -27,6 +28,7 @@ CASES: dict[str, Callable[[Path], Figures]] = {
         *(js_hello, js_no_scan, js_first_call, js_density),
         *(new_worker, idle_nodes, many_idle_nodes),
         *(sql_overload, sql_cost),
+        site_change,
         *(many_keys, most_keys, many_calls, drain, long_drain),
     ]
 }

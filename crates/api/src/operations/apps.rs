@@ -23,7 +23,11 @@ use self::{
         warn_of_rollback,
     },
 };
-use super::{DeployRequest, Deployed, Progress, SetRouteOutcome, databases::add_applied, deploy::{apply_file_rules, reuse_asset_parts}};
+use super::{
+    DeployRequest, Deployed, Progress, SetRouteOutcome,
+    databases::add_applied,
+    deploy::{apply_file_rules, reuse_asset_parts},
+};
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},

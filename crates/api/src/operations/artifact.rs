@@ -112,7 +112,11 @@ impl Api {
     async fn list_stored(&self, blobs: Vec<ArtifactRef>) -> Result<HashSet<ArtifactRef>, ApiError> {
         let request = InventoryRequest { blobs: blobs.clone(), pull_missing: false };
         let inventory = self.parts.artifacts.inventory(request).await?;
-        Ok(blobs.into_iter().zip(inventory.is_stored).filter_map(|(blob, is_stored)| is_stored.then_some(blob)).collect())
+        Ok(blobs
+            .into_iter()
+            .zip(inventory.is_stored)
+            .filter_map(|(blob, is_stored)| is_stored.then_some(blob))
+            .collect())
     }
 
     /// What a client must know to build code for this node. `runtime` may be empty.

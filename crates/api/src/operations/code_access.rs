@@ -41,10 +41,7 @@ impl UploadReceipts {
 
 impl Api {
     /// Adds to specs the parts that their artifacts list, and refuses code and parts that the caller does not own.
-    pub(super) async fn admit_code(
-        &self,
-        mut specs: Vec<(FunctionName, &mut FunctionSpec)>,
-    ) -> Result<(), ApiError> {
+    pub(super) async fn admit_code(&self, mut specs: Vec<(FunctionName, &mut FunctionSpec)>) -> Result<(), ApiError> {
         // An artifact is read only for its owner.
         self.allow_code(&specs.iter().map(|(_, spec)| &**spec).collect::<Vec<_>>()).await?;
         for (name, spec) in &mut specs {

@@ -79,7 +79,11 @@ impl ArchiveCache {
         found.into_iter().filter_map(|(part, files)| Some((part, files?))).collect()
     }
 
-    async fn find_part_indexes(&self, parts: &[ArtifactRef], loaded: &LoadedParts) -> Result<Vec<Extent>, ArtifactError> {
+    async fn find_part_indexes(
+        &self,
+        parts: &[ArtifactRef],
+        loaded: &LoadedParts,
+    ) -> Result<Vec<Extent>, ArtifactError> {
         let mut searches = Vec::new();
         for part in parts {
             searches.push(self.find_part_index(*part, loaded));
@@ -125,7 +129,9 @@ impl ArchiveCache {
     }
 }
 
-async fn check_on_blocking_thread<T, E>(check: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, ArtifactError>
+async fn check_on_blocking_thread<T, E>(
+    check: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, ArtifactError>
 where
     T: Send + 'static,
     E: std::fmt::Display + Send + 'static,

@@ -111,7 +111,11 @@ impl PlannedSite {
     ///
     /// # Errors
     /// A file cannot be read, or the temporary folder is full.
-    pub fn pack(self, missing: &[ArtifactRef], on_progress: &(dyn Fn(String) + Sync)) -> Result<PackedSite, ProjectError> {
+    pub fn pack(
+        self,
+        missing: &[ArtifactRef],
+        on_progress: &(dyn Fn(String) + Sync),
+    ) -> Result<PackedSite, ProjectError> {
         let Self { directory, mut earlier, plan } = self;
         earlier.archives.retain(|_, archive| !missing.contains(archive));
         let packed = plan.pack(&earlier.archives, &|done, all| {
@@ -181,7 +185,12 @@ struct FolderListing {
 }
 
 impl FolderListing {
-    fn read(folder: &AssetFolder, code: Option<&Path>, known_harmless: HashSet<ContentHash>, report: Report<'_>) -> Result<Self, FolderRefusal> {
+    fn read(
+        folder: &AssetFolder,
+        code: Option<&Path>,
+        known_harmless: HashSet<ContentHash>,
+        report: Report<'_>,
+    ) -> Result<Self, FolderRefusal> {
         let root = folder.directory.canonicalize().ok().filter(|root| root.is_dir()).ok_or_else(|| {
             "there is no such folder. Check the path; if a command creates it, set `build` and run `onrush up`"
                 .to_owned()

@@ -152,7 +152,8 @@ fn has_suspicious_name(file: &str) -> bool {
 
 pub(super) fn classify_text(text: &str) -> Option<CredentialPolicy> {
     // Most texts have none of these, which this search finds out many times faster than the ones below.
-    let mut starts = CLUSTER_TOKEN_PREFIXES.into_iter().chain(SERVICE_TOKENS.map(|(prefix, _)| prefix)).chain([PEM_START]);
+    let mut starts =
+        CLUSTER_TOKEN_PREFIXES.into_iter().chain(SERVICE_TOKENS.map(|(prefix, _)| prefix)).chain([PEM_START]);
     starts.find(|start| memchr::memmem::find(text.as_bytes(), start.as_bytes()).is_some())?;
 
     let is_token_part = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);

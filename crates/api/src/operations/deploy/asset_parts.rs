@@ -12,9 +12,15 @@ use super::DeployRequest;
 use crate::{Api, ApiError};
 
 /// Takes the parts from a version of the function with the same archive, and says whether there is one.
-pub(in crate::operations) fn reuse_asset_parts(catalog: &Catalog, name: &FunctionName, spec: &mut FunctionSpec) -> bool {
+pub(in crate::operations) fn reuse_asset_parts(
+    catalog: &Catalog,
+    name: &FunctionName,
+    spec: &mut FunctionSpec,
+) -> bool {
     let Some(function) = catalog.functions.get(name) else { return false };
-    let Some(same) = function.versions.values().find(|version| version.spec.assets == spec.assets) else { return false };
+    let Some(same) = function.versions.values().find(|version| version.spec.assets == spec.assets) else {
+        return false;
+    };
     spec.asset_parts.clone_from(&same.spec.asset_parts);
     true
 }
@@ -53,7 +59,8 @@ impl Api {
     /// each holder would hash the whole site.
     pub(super) async fn list_new_asset_parts(&self, deploy: &DeployRequest) -> Result<Vec<ArtifactRef>, ApiError> {
         let catalog = self.catalog(false).await?;
-        let live = catalog.functions.get(&deploy.name).map_or(&[][..], |function| &function.latest.spec.asset_parts[..]);
+        let live =
+            catalog.functions.get(&deploy.name).map_or(&[][..], |function| &function.latest.spec.asset_parts[..]);
         let live: HashSet<_> = live.iter().collect();
         Ok(deploy.spec.asset_parts.iter().filter(|part| !live.contains(part)).copied().collect())
     }

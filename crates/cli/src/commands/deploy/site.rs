@@ -9,7 +9,10 @@ use onrush_project::{
 };
 use onrush_types::{ArtifactRef, Code};
 
-use super::{code::supports_parts, upload::{find_missing, upload_stream}};
+use super::{
+    code::supports_parts,
+    upload::{find_missing, upload_stream},
+};
 use crate::{client::ApiClient, commands::CommandContext, error::CliError, output, progress::ProgressReporter};
 
 /// `code` is the function's own source.

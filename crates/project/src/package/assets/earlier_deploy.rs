@@ -115,7 +115,9 @@ mod tests {
 
         fn pack(&self, missing: &[ArtifactRef]) -> Result<PackedSite, ProjectError> {
             let cache = LocalCache::new(Some(self.cache.path().to_owned()), CACHE_BYTES);
-            list_with_cache(&AssetFolder::new(self.site.path().to_owned()), None, cache, &drop)?.plan()?.pack(missing, &drop)
+            list_with_cache(&AssetFolder::new(self.site.path().to_owned()), None, cache, &drop)?
+                .plan()?
+                .pack(missing, &drop)
         }
 
         /// Keeps the size and the time of the file.
@@ -150,7 +152,10 @@ mod tests {
         fs::rename(fixture.site.path().join("300.txt"), fixture.site.path().join("300.bak")).unwrap();
         for _ in 0..2 {
             let error = fixture.pack(&[]).unwrap_err().to_string();
-            assert!(error.contains("200.txt (may have credentials)") && error.contains("300.bak (a backup)"), "{error}");
+            assert!(
+                error.contains("200.txt (may have credentials)") && error.contains("300.bak (a backup)"),
+                "{error}"
+            );
         }
     }
 
