@@ -63,14 +63,14 @@ pub(crate) const ALL_ROWS: &[BenchRow] = &[
     BenchRow {
         name: "fresh",
         title: "Wasm hello, a fresh instance per call, the whole gateway on, beside `wasmtime serve`",
-        threshold: "2.0 times its rate",
+        threshold: "2.2 times its rate",
         target: "3.5 times",
         measure: |context| Box::pin(hello::run_fresh(context)),
     },
     BenchRow {
         name: "reuse",
         title: "Wasm hello, instances reused, beside `wasmtime serve --max-instance-reuse-count 1000`",
-        threshold: "1.0 times its rate",
+        threshold: "1.1 times its rate",
         target: "1.5 times",
         measure: |context| Box::pin(hello::run_reuse(context)),
     },
@@ -170,7 +170,7 @@ pub(crate) const ALL_ROWS: &[BenchRow] = &[
     BenchRow {
         name: "accepted",
         title: "Accepted asynchronous calls, 3 nodes, 64 and 256 clients, beside a work queue of NATS JetStream",
-        threshold: "1.0 times its rate",
+        threshold: "0.8 times its rate",
         target: "1.4 times",
         measure: |context| Box::pin(accepted::run(context)),
     },

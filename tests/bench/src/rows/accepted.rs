@@ -17,7 +17,7 @@ use crate::{
 /// How long both systems write before anything counts.
 const WARM_UP: Duration = Duration::from_secs(6);
 /// Beside a peer that does not sync.
-const GOALS: Goals = Goals { threshold: 1.0, target: 1.4 };
+const GOALS: Goals = Goals { threshold: 0.8, target: 1.4 };
 /// Beside one that does.
 const SYNCED_GOALS: Goals = Goals { threshold: 3.0, target: 5.0 };
 

@@ -13,12 +13,12 @@ const CONNECTIONS: usize = 64;
 
 /// Both systems create an instance per call.
 pub(crate) async fn run_fresh(context: &BenchContext) -> anyhow::Result<RowResult> {
-    compare(context, &[], &[], Goals { threshold: 2.0, target: 3.5 }).await
+    compare(context, &[], &[], Goals { threshold: 2.2, target: 3.5 }).await
 }
 
 /// Both systems use an instance for a thousand calls.
 pub(crate) async fn run_reuse(context: &BenchContext) -> anyhow::Result<RowResult> {
-    let goals = Goals { threshold: 1.0, target: 1.5 };
+    let goals = Goals { threshold: 1.1, target: 1.5 };
     compare(context, &["--reuse", "1000"], &["--max-instance-reuse-count", "1000"], goals).await
 }
 
