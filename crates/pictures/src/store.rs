@@ -75,7 +75,7 @@ impl ResultStore {
             }
             Err(error) => {
                 debug!(file = %key, %error, "cannot read a stored picture, making it again");
-                self.remove_files(|index| index.remove_where(|other, _| other == key)).await.ok();
+                self.remove_files(|index| index.remove_all(vec![key.clone()])).await.ok();
                 None
             }
         }
@@ -180,8 +180,8 @@ impl PurgedStore for ResultStore {
     async fn remove_purged(&self, purged: &PurgedSet) -> io::Result<()> {
         let keys = self.index().await.lock().files_of_sources(|namespace, subject| purged.matches(namespace, subject));
         // The files go first: after a failure, the next attempt finds them in the index.
-        self.delete(keys.iter().cloned().collect()).await?;
-        self.remove_files(|index| index.remove_where(|key, _| keys.contains(key))).await
+        self.delete(keys.clone()).await?;
+        self.remove_files(|index| index.remove_all(keys)).await
     }
 }
 

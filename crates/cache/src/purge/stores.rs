@@ -1,6 +1,6 @@
 //! Purges of caches that outlive the process, and the file that says which purges they have had.
 
-use std::{collections::HashMap, io, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use onrush_types::Label;
@@ -26,13 +26,13 @@ pub trait PurgedStore: Send + Sync {
 /// The purges that a [`PurgedStore`] has not had yet, those that its node has missed included.
 pub struct PurgedSet {
     covers_all: bool,
-    /// `None` covers the whole namespace.
-    namespaces: HashMap<Label, Option<Vec<Arc<[Selector]>>>>,
+    /// `None` covers the whole namespace. Asked for each entry of a store, where a hash would be most of the cost.
+    namespaces: BTreeMap<Label, Option<Vec<Arc<[Selector]>>>>,
 }
 
 impl PurgedSet {
     pub(super) fn new(covers_all: bool) -> Self {
-        Self { covers_all, namespaces: HashMap::new() }
+        Self { covers_all, namespaces: BTreeMap::new() }
     }
 
     pub(super) fn insert(&mut self, namespace: &Label, purges: Option<Vec<Arc<[Selector]>>>) {

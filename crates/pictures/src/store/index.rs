@@ -63,16 +63,23 @@ impl Index {
     }
 
     /// All files of the sources that have a file with a matching namespace and subject.
-    pub(super) fn files_of_sources(&self, matches: impl Fn(&Label, &CacheSubject) -> bool) -> BTreeSet<FileKey> {
+    pub(super) fn files_of_sources(&self, matches: impl Fn(&Label, &CacheSubject) -> bool) -> Vec<FileKey> {
         let matching = self.files.iter().filter(|(key, entry)| matches(&key.source.function.namespace, &entry.subject));
         let sources: BTreeSet<_> = matching.map(|(key, _)| &key.source).collect();
-        self.files.keys().filter(|key| sources.contains(&key.source)).cloned().collect()
+        let files_of =
+            |source: &SourceKey| self.files.range(source.file(Variant::MASTER)..=source.file(Variant(u128::MAX)));
+        sources.into_iter().flat_map(files_of).map(|(key, _)| key.clone()).collect()
     }
 
     /// `is_removed` gets the time of each file's last use.
     pub(super) fn remove_where(&mut self, is_removed: impl Fn(&FileKey, Instant) -> bool) -> Vec<FileKey> {
         let removed = self.files.iter().filter(|(key, entry)| is_removed(key, entry.used));
-        let keys: Vec<_> = removed.map(|(key, _)| key.clone()).collect();
+        let keys = removed.map(|(key, _)| key.clone()).collect();
+        self.remove_all(keys)
+    }
+
+    /// Returns the keys.
+    pub(super) fn remove_all(&mut self, keys: Vec<FileKey>) -> Vec<FileKey> {
         keys.iter().for_each(|key| self.remove(key));
         keys
     }
@@ -100,8 +107,7 @@ impl Index {
             left -= entry.weight;
             keys.push(key.clone());
         }
-        keys.iter().for_each(|key| self.remove(key));
-        keys
+        self.remove_all(keys)
     }
 
     fn remove(&mut self, key: &FileKey) {
