@@ -72,6 +72,11 @@ impl Postgres {
         run(self.command("psql").args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "app", "-c", sql]))
     }
 
+    /// Like [`Self::psql`], in the session that libpq opens for a URL.
+    pub fn psql_at(&self, url: &str, sql: &str) -> String {
+        run(self.command("psql").args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only", url, "-c", sql]))
+    }
+
     /// Adds settings, which apply after a restart.
     pub fn configure(&self, lines: &str) {
         let file = File::options().append(true).open(self.dir.path().join("data/postgresql.conf"));

@@ -23,7 +23,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{
+use crate::{server_url::DEFAULT_SCHEMA, 
     Attempt, Caller, Database, DatabaseCatalog, Members, PoolPeers, PoolStatus, RequestSink, SqlError, SqlRequest,
     connection::Connector, metrics::count_error, pool::Pool,
 };
@@ -151,8 +151,13 @@ impl Databases {
     /// Whether the URLs of two databases lead to the same tables.
     pub fn has_same_tables(&self, first: &Database, second: &Database) -> bool {
         let (Ok(first), Ok(second)) = (self.read_url(first), self.read_url(second)) else { return false };
-        (first.host, first.port, first.database, first.options)
-            == (second.host, second.port, second.database, second.options)
+        let schema = |schema: Option<String>| schema.filter(|schema| schema != DEFAULT_SCHEMA);
+        let has_common_host = first.hosts.iter().any(|host| {
+            second.hosts.iter().any(|other| (&host.name, host.port) == (&other.name, other.port))
+        });
+        has_common_host
+            && (first.database, first.options, schema(first.schema))
+                == (second.database, second.options, schema(second.schema))
     }
 
     /// This node's pool.

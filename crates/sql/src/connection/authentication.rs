@@ -2,6 +2,7 @@
 
 use std::io;
 
+use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::{
     authentication::{
         md5_hash,
@@ -17,7 +18,7 @@ use x509_parser::oid_registry::{
 };
 
 use super::MessageStream;
-use crate::{SqlError, server_url::ServerUrl};
+use crate::{SqlError, server_url::{BindingMode, ServerUrl}};
 
 pub(super) async fn authenticate(
     stream: &mut MessageStream,
@@ -25,15 +26,23 @@ pub(super) async fn authenticate(
     certificate: Option<&CertificateDer<'_>>,
 ) -> Result<(), SqlError> {
     let password = server.password.as_bytes();
+    let requires_binding = server.channel_binding == BindingMode::Required;
+    let certificate = certificate.filter(|_| server.channel_binding != BindingMode::Disabled);
     match (receive(stream).await?, certificate) {
-        (Message::AuthenticationSasl(_), _) if !server.requires_channel_binding => {
+        (Message::AuthenticationSasl(body), Some(certificate)) => {
+            let is_offered = body.mechanisms().any(|name| Ok(name == SCRAM_SHA_256_PLUS))?;
+            let (mechanism, binding) = if is_offered || requires_binding {
+                (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(hash_certificate(certificate)?))
+            } else {
+                // Lets the server detect that its offer was removed on the way.
+                (SCRAM_SHA_256, ChannelBinding::unrequested())
+            };
+            run_scram(stream, mechanism, ScramSha256::new(password, binding)).await?;
+        }
+        (Message::AuthenticationSasl(_), None) if !requires_binding => {
             run_scram(stream, SCRAM_SHA_256, ScramSha256::new(password, ChannelBinding::unsupported())).await?;
         }
-        (Message::AuthenticationSasl(_), Some(certificate)) => {
-            let binding = ChannelBinding::tls_server_end_point(hash_certificate(certificate)?);
-            run_scram(stream, SCRAM_SHA_256_PLUS, ScramSha256::new(password, binding)).await?;
-        }
-        _ if server.requires_channel_binding => {
+        _ if requires_binding => {
             return Err(SqlError::unavailable("channel_binding=require needs TLS, and a server that asks for SCRAM"));
         }
         (Message::AuthenticationOk, _) => return Ok(()),

@@ -20,7 +20,7 @@ use tracing::debug;
 use super::{Connection, MessageStream, Socket, authentication::authenticate, exchange::RESET};
 use crate::{
     SqlError,
-    server_url::{ServerUrl, TlsMode},
+    server_url::{DEFAULT_SCHEMA, ServerHost, ServerUrl, TlsMode},
 };
 
 /// Make the server end a session, and so release its locks, within a second after its node has died, and within ten
@@ -33,8 +33,13 @@ const CLIENT_CHECKS: [(&str, &str); 5] = [
     ("tcp_keepalives_count", "5"),
 ];
 
+const SEARCH_PATH: &str = "search_path";
+
 /// PgBouncer's code for a setting that it does not pass on.
 const PROTOCOL_VIOLATION: &str = "08P01";
+
+/// The server is starting or stopping.
+const CANNOT_CONNECT_NOW: &str = "57P03";
 
 /// A reset also undoes the encoding that the pooler has set for this client.
 const RESET_AND_SET_ENCODING: [&str; 4] = [RESET, "BEGIN", "SET client_encoding = 'UTF8'", "COMMIT"];
@@ -59,8 +64,9 @@ struct Transport {
 pub(crate) struct Backend {
     connector: Connector,
     pub(crate) server: Arc<ServerUrl>,
-    /// The host's name may stand for several servers.
-    address: IpAddr,
+    /// With the address of the connection, because its name may stand for several servers.
+    host: ServerHost,
+    tls: TlsMode,
     process_id: i32,
     secret_key: i32,
 }
@@ -70,13 +76,58 @@ impl Connector {
         Self { hosts, tls: Arc::new(tls).into() }
     }
 
+    /// Connects to the first suitable host. Like libpq, it tries no other after a server has refused the user.
     pub(crate) async fn connect(&self, server: &Arc<ServerUrl>) -> Result<Connection, SqlError> {
-        let connect = async {
+        let mut failures = Vec::new();
+        for condition in server.conditions {
+            failures.clear();
+            for host in &server.hosts {
+                let connect = Box::pin(self.connect_to_host(server, host, *condition));
+                let too_slow = |_| Err(SqlError::unavailable(format!("no answer within {:?}", server.connect_timeout)));
+                match timeout(server.connect_timeout, connect).await.unwrap_or_else(too_slow) {
+                    Err(error) if error.sqlstate().is_none_or(|state| state == CANNOT_CONNECT_NOW) => failures.push(error),
+                    outcome => return outcome,
+                }
+            }
+        }
+
+        if failures.len() == 1 {
+            return Err(failures.remove(0));
+        }
+        let reasons = failures.iter().enumerate().map(|(index, error)| format!("host {}: {}", index + 1, error.message));
+        Err(SqlError::unavailable(reasons.collect::<Vec<_>>().join("; ")))
+    }
+
+    async fn connect_to_host(
+        &self,
+        server: &Arc<ServerUrl>,
+        host: &ServerHost,
+        condition: Option<&str>,
+    ) -> Result<Connection, SqlError> {
+        let mut connection = self.start_with_accepted_settings(server, host).await?;
+        if let Some(condition) = condition
+            && !is_true(&mut connection.stream, condition).await?
+        {
+            connection.close().await;
+            return Err(SqlError::unavailable("the server does not match target_session_attrs"));
+        }
+        Ok(connection)
+    }
+
+    async fn start_with_accepted_settings(
+        &self,
+        server: &Arc<ServerUrl>,
+        host: &ServerHost,
+    ) -> Result<Connection, SqlError> {
             let is_in_url = |name: &str| server.options.as_ref().is_some_and(|options| options.contains(name));
             let mut settings: Vec<_> = CLIENT_CHECKS.into_iter().filter(|(name, _)| !is_in_url(name)).collect();
+            // A pooler may refuse this one too: the default search path has that schema.
+            if server.schema.as_deref() == Some(DEFAULT_SCHEMA) {
+                settings.push((SEARCH_PATH, DEFAULT_SCHEMA));
+            }
             let mut is_pooler = false;
             loop {
-                let error = match self.start_session(server, &settings, is_pooler).await {
+                let error = match self.start_session(server, host, &settings, is_pooler).await {
                     Err(error) if settings.iter().any(|(name, _)| error.message.contains(name)) => error,
                     outcome => return outcome,
                 };
@@ -84,18 +135,16 @@ impl Connector {
                 is_pooler = error.sqlstate() == Some(PROTOCOL_VIOLATION);
                 settings.retain(|(name, _)| !is_pooler && !error.message.contains(name));
             }
-        };
-        let too_slow = |_| SqlError::unavailable(format!("no answer within {:?}", server.connect_timeout));
-        timeout(server.connect_timeout, Box::pin(connect)).await.map_err(too_slow)?
     }
 
     async fn start_session(
         &self,
         server: &Arc<ServerUrl>,
+        host: &ServerHost,
         settings: &[(&str, &str)],
         is_pooler: bool,
     ) -> Result<Connection, SqlError> {
-        let Transport { socket, address, certificate } = self.open_transport(&server.host, server).await?;
+        let Transport { socket, address, certificate } = self.open_transport(host, server.tls_mode(host)).await?;
         let mut stream = MessageStream::new(socket);
         let parameters = [
             ("user", server.user.as_str()),
@@ -104,12 +153,17 @@ impl Connector {
             ("client_encoding", "UTF8"),
         ];
         let options = server.options.as_deref().map(|options| ("options", options));
-        let parameters = parameters.into_iter().chain(options).chain(settings.iter().copied());
+        let schema = server.schema.as_deref().filter(|schema| *schema != DEFAULT_SCHEMA);
+        let quoted_schema = schema.map(|schema| format!("\"{}\"", schema.replace('"', "\"\"")));
+        let search_path = quoted_schema.as_deref().map(|schema| (SEARCH_PATH, schema));
+        let parameters = parameters.into_iter().chain(options).chain(search_path).chain(settings.iter().copied());
         frontend::startup_message(parameters, &mut stream.outgoing)?;
         authenticate(&mut stream, server, certificate.as_ref()).await?;
 
+        let tls = server.tls_mode(host);
+        let host = ServerHost { address: Some(address), ..host.clone() };
         let mut backend =
-            Backend { connector: self.clone(), server: Arc::clone(server), address, process_id: 0, secret_key: 0 };
+            Backend { connector: self.clone(), server: Arc::clone(server), host, tls, process_id: 0, secret_key: 0 };
         let mut is_utf8 = true;
         loop {
             match stream.receive().await? {
@@ -142,10 +196,11 @@ impl Connector {
         })
     }
 
-    async fn open_transport(&self, host: &str, server: &ServerUrl) -> Result<Transport, SqlError> {
-        let mut tcp = self.hosts.connect(host, server.port).await.map_err(describe_connect_error)?;
+    async fn open_transport(&self, host: &ServerHost, mode: TlsMode) -> Result<Transport, SqlError> {
+        let target = host.address.map_or_else(|| host.name.clone(), |address| address.to_string());
+        let mut tcp = self.hosts.connect(&target, host.port).await.map_err(describe_connect_error)?;
         let address = tcp.peer_addr()?.ip();
-        if server.tls == TlsMode::Disabled {
+        if mode == TlsMode::Disabled {
             return Ok(Transport { socket: Box::new(tcp), address, certificate: None });
         }
 
@@ -155,13 +210,13 @@ impl Connector {
         // Exactly one byte: anything after it that is not TLS must fail the handshake.
         match tcp.read_u8().await? {
             b'S' => {}
-            b'N' if server.tls == TlsMode::IfOffered => {
+            b'N' if mode == TlsMode::IfOffered => {
                 return Ok(Transport { socket: Box::new(tcp), address, certificate: None });
             }
             _ => return Err(SqlError::unavailable("the server offers no TLS: enable it, or set sslmode=disable")),
         }
 
-        let name = ServerName::try_from(server.host.clone()).map_err(io::Error::other)?;
+        let name = ServerName::try_from(host.name.clone()).map_err(io::Error::other)?;
         let tls = self.tls.connect(name, tcp).await.map_err(describe_tls_error)?;
         let certificate = tls.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
         Ok(Transport { socket: Box::new(tls), address, certificate })
@@ -170,12 +225,17 @@ impl Connector {
 
 /// A pooler makes up the process id that it gives to its client.
 async fn is_own_process(stream: &mut MessageStream, process_id: i32) -> io::Result<bool> {
-    frontend::query(&format!("select where pg_catalog.pg_backend_pid() = {process_id}::bigint"), &mut stream.outgoing)?;
-    let mut is_own = false;
+    is_true(stream, &format!("pg_catalog.pg_backend_pid() = {process_id}::bigint")).await
+}
+
+/// A condition that fails is not true.
+async fn is_true(stream: &mut MessageStream, condition: &str) -> io::Result<bool> {
+    frontend::query(&format!("select where {condition}"), &mut stream.outgoing)?;
+    let mut has_row = false;
     loop {
         match stream.receive().await? {
-            Message::DataRow(_) => is_own = true,
-            Message::ReadyForQuery(_) => return Ok(is_own),
+            Message::DataRow(_) => has_row = true,
+            Message::ReadyForQuery(_) => return Ok(has_row),
             _ => {}
         }
     }
@@ -190,7 +250,7 @@ impl Backend {
 
     async fn send_cancel_request(self: Arc<Self>) {
         let send = async {
-            let mut socket = self.connector.open_transport(&self.address.to_string(), &self.server).await?.socket;
+            let mut socket = self.connector.open_transport(&self.host, self.tls).await?.socket;
             let mut request = BytesMut::new();
             frontend::cancel_request(self.process_id, self.secret_key, &mut request);
             socket.write_all(&request).await?;
@@ -235,7 +295,7 @@ fn describe_tls_error(error: io::Error) -> SqlError {
         }
         Some(rustls::Error::InvalidCertificate(_)) => {
             "; the certificate must name the URL's host, and its authority must be public or in [tune.wasm.egress] \
-             authorities"
+             authorities; to connect to an address that it does not name, write NAME as the host and add hostaddr=IP"
         }
         _ => "",
     };

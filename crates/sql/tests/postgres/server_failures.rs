@@ -60,6 +60,50 @@ async fn a_wrong_url_is_named_and_a_rotated_secret_applies_to_the_next_request()
     assert!(error.code == Code::Forbidden && error.message.contains("allow-networks"), "{error}");
 }
 
+/// Which server a session is on, and what its URL has set.
+const SESSION: &str = "select concat_ws(' ', inet_server_port(), current_setting('TimeZone'), \
+                       current_setting('search_path'), current_setting('transaction_read_only')) v";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_url_leads_to_the_same_session_as_in_psql() {
+    let writable = Postgres::start();
+    let read_only = Postgres::start();
+    read_only.psql("alter role app set default_transaction_read_only = on");
+    // Bound, but it accepts no connection.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = |server: &Postgres| server.url().split(['@', '/']).nth(3).unwrap().to_owned();
+    let hosts = format!("{},{},{}", closed.local_addr().unwrap(), address(&read_only), address(&writable));
+    let url = writable.url().replace(&address(&writable), &hosts);
+
+    let node = TestNode::alone(&url, 1);
+    for parameters in [
+        "keepalives=1&keepalives_idle=30&channel_binding=prefer&gssencmode=disable&client_encoding=UTF8",
+        "options=-c%20TimeZone%3DEtc/GMT+1%20-c%20search_path%3Da+b",
+        "target_session_attrs=any",
+        "target_session_attrs=read-write",
+        "target_session_attrs=read-only",
+        "target_session_attrs=primary",
+        "target_session_attrs=prefer-standby",
+    ] {
+        let url = format!("{url}?{parameters}");
+        node.set_url(&url);
+        assert_eq!(node.query(SESSION).await.unwrap(), writable.psql_at(&url, SESSION).trim(), "{parameters}");
+    }
+    node.set_url(&format!("{url}?target_session_attrs=standby"));
+    expect_refusal(&node, None, "host 3: the server does not match target_session_attrs").await;
+
+    // What only other clients accept.
+    for (parameters, search_path) in [
+        ("schema=public&pgbouncer=true&supa=base-pooler.x", "public"),
+        ("schema=My%22shop", "\"My\"\"shop\""),
+        ("options=-c+search_path%3Dshop", "shop"),
+    ] {
+        node.set_url(&format!("{url}?{parameters}"));
+        assert_eq!(node.query("select current_setting('search_path') v").await.unwrap(), search_path);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_needs_a_known_authority_and_the_right_name() {
     let mut server = Postgres::start();
@@ -69,22 +113,29 @@ async fn tls_needs_a_known_authority_and_the_right_name() {
     let authority_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
     let authority = CertifiedIssuer::self_signed(authority, authority_key).unwrap();
     let key = KeyPair::generate().unwrap();
-    let certificate = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &authority).unwrap();
+    let names = ["127.0.0.1".to_owned(), "db.invalid".to_owned()];
+    let certificate = CertificateParams::new(names).unwrap().signed_by(&key, &authority).unwrap();
     server.write_file("server.crt", &certificate.pem());
     server.write_file("server.key", &key.serialize_pem());
     let roots = server.write_file("authority.crt", &authority.pem());
     server.configure("ssl = on");
     server.restart();
 
-    for mode in ["prefer", "require", "verify-full"] {
+    for mode in ["prefer", "require", "verify-ca", "verify-full"] {
         expect_refusal(&TestNode::alone(&format!("{}?sslmode={mode}", server.url()), 1), None, "UnknownIssuer").await;
     }
     let node = TestNode::join(&Arc::default(), 1, "", 1, Some(&roots));
-    node.set_url(&format!("{}?sslmode=require", server.url().replace("127.0.0.1", "localhost")));
-    expect_refusal(&node, None, "not valid for name").await;
+    for mode in ["require", "verify-ca"] {
+        node.set_url(&format!("{}?sslmode={mode}", server.url().replace("127.0.0.1", "localhost")));
+        expect_refusal(&node, None, "not valid for name").await;
+    }
 
-    for parameters in ["sslmode=require", "sslmode=verify-full&channel_binding=require"] {
-        node.set_url(&format!("{}?{parameters}", server.url()));
+    for (host, parameters) in [
+        ("127.0.0.1", "sslmode=require"),
+        ("127.0.0.1", "sslmode=verify-full&channel_binding=require"),
+        ("db.invalid", "sslmode=verify-full&channel_binding=prefer&hostaddr=127.0.0.1"),
+    ] {
+        node.set_url(&format!("{}?{parameters}", server.url().replace("127.0.0.1", host)));
         assert_eq!(node.query("select ssl v from pg_stat_ssl where pid = pg_backend_pid()").await.unwrap(), true);
     }
     let caller = node.spawn("web", "select pg_sleep(1000)");
