@@ -23,9 +23,9 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{server_url::DEFAULT_SCHEMA, 
+use crate::{
     Attempt, Caller, Database, DatabaseCatalog, Members, PoolPeers, PoolStatus, RequestSink, SqlError, SqlRequest,
-    connection::Connector, metrics::count_error, pool::Pool,
+    connection::Connector, metrics::count_error, pool::Pool, server_url::DEFAULT_SCHEMA,
 };
 
 /// How long a request looks for a node with a share, while the voters change.
@@ -152,9 +152,10 @@ impl Databases {
     pub fn has_same_tables(&self, first: &Database, second: &Database) -> bool {
         let (Ok(first), Ok(second)) = (self.read_url(first), self.read_url(second)) else { return false };
         let schema = |schema: Option<String>| schema.filter(|schema| schema != DEFAULT_SCHEMA);
-        let has_common_host = first.hosts.iter().any(|host| {
-            second.hosts.iter().any(|other| (&host.name, host.port) == (&other.name, other.port))
-        });
+        let has_common_host = first
+            .hosts
+            .iter()
+            .any(|host| second.hosts.iter().any(|other| (&host.name, host.port) == (&other.name, other.port)));
         has_common_host
             && (first.database, first.options, schema(first.schema))
                 == (second.database, second.options, schema(second.schema))

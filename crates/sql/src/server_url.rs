@@ -6,8 +6,7 @@ use onrush_egress::is_loopback;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-const EXPECTED: &str =
-    "expected postgres://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded";
+const EXPECTED: &str = "expected postgres://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded";
 
 pub(crate) const DEFAULT_SCHEMA: &str = "public";
 
@@ -228,7 +227,10 @@ mod tests {
         let url = ServerUrl::parse("postgres://u:a,b@localhost:1,[fd00::1],db.example:3/a").unwrap();
         let hosts: Vec<_> = url.hosts.iter().map(|host| (host.name.as_str(), host.port, url.tls_mode(host))).collect();
         let required = TlsMode::Required;
-        assert_eq!(hosts, [("localhost", 1, TlsMode::Disabled), ("fd00::1", 5432, required), ("db.example", 3, required)]);
+        assert_eq!(
+            hosts,
+            [("localhost", 1, TlsMode::Disabled), ("fd00::1", 5432, required), ("db.example", 3, required)]
+        );
         assert_eq!(url.password, "a,b");
     }
 

@@ -38,6 +38,15 @@ keda:
 
 gateway:
   serviceType: ClusterIP
+  # Of the Service, such as 443.
+  port: 8080
+  # Of the Service, such as those that configure a cloud's load balancer.
+  annotations: {}
+  # With a LoadBalancer or NodePort, only `Local` preserves the addresses of clients, which `ip-allow` and limits per
+  # address need.
+  externalTrafficPolicy: ""
+  # `PreferDualStack` gives the Service both IPv4 and IPv6. Nodes listen on all addresses of their pods.
+  ipFamilyPolicy: ""
   # A Secret of type kubernetes.io/tls. Without it, the gateway's certificate names only its pod.
   tlsSecret: ""
 

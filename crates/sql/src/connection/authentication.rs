@@ -18,7 +18,10 @@ use x509_parser::oid_registry::{
 };
 
 use super::MessageStream;
-use crate::{SqlError, server_url::{BindingMode, ServerUrl}};
+use crate::{
+    SqlError,
+    server_url::{BindingMode, ServerUrl},
+};
 
 pub(super) async fn authenticate(
     stream: &mut MessageStream,

@@ -85,7 +85,9 @@ impl Connector {
                 let connect = Box::pin(self.connect_to_host(server, host, *condition));
                 let too_slow = |_| Err(SqlError::unavailable(format!("no answer within {:?}", server.connect_timeout)));
                 match timeout(server.connect_timeout, connect).await.unwrap_or_else(too_slow) {
-                    Err(error) if error.sqlstate().is_none_or(|state| state == CANNOT_CONNECT_NOW) => failures.push(error),
+                    Err(error) if error.sqlstate().is_none_or(|state| state == CANNOT_CONNECT_NOW) => {
+                        failures.push(error)
+                    }
                     outcome => return outcome,
                 }
             }
@@ -94,7 +96,8 @@ impl Connector {
         if failures.len() == 1 {
             return Err(failures.remove(0));
         }
-        let reasons = failures.iter().enumerate().map(|(index, error)| format!("host {}: {}", index + 1, error.message));
+        let reasons =
+            failures.iter().enumerate().map(|(index, error)| format!("host {}: {}", index + 1, error.message));
         Err(SqlError::unavailable(reasons.collect::<Vec<_>>().join("; ")))
     }
 
@@ -119,22 +122,22 @@ impl Connector {
         server: &Arc<ServerUrl>,
         host: &ServerHost,
     ) -> Result<Connection, SqlError> {
-            let is_in_url = |name: &str| server.options.as_ref().is_some_and(|options| options.contains(name));
-            let mut settings: Vec<_> = CLIENT_CHECKS.into_iter().filter(|(name, _)| !is_in_url(name)).collect();
-            // A pooler may refuse this one too: the default search path has that schema.
-            if server.schema.as_deref() == Some(DEFAULT_SCHEMA) {
-                settings.push((SEARCH_PATH, DEFAULT_SCHEMA));
-            }
-            let mut is_pooler = false;
-            loop {
-                let error = match self.start_session(server, host, &settings, is_pooler).await {
-                    Err(error) if settings.iter().any(|(name, _)| error.message.contains(name)) => error,
-                    outcome => return outcome,
-                };
-                // Poolers refuse all of them, and servers before version 14 some.
-                is_pooler = error.sqlstate() == Some(PROTOCOL_VIOLATION);
-                settings.retain(|(name, _)| !is_pooler && !error.message.contains(name));
-            }
+        let is_in_url = |name: &str| server.options.as_ref().is_some_and(|options| options.contains(name));
+        let mut settings: Vec<_> = CLIENT_CHECKS.into_iter().filter(|(name, _)| !is_in_url(name)).collect();
+        // A pooler may refuse this one too: the default search path has that schema.
+        if server.schema.as_deref() == Some(DEFAULT_SCHEMA) {
+            settings.push((SEARCH_PATH, DEFAULT_SCHEMA));
+        }
+        let mut is_pooler = false;
+        loop {
+            let error = match self.start_session(server, host, &settings, is_pooler).await {
+                Err(error) if settings.iter().any(|(name, _)| error.message.contains(name)) => error,
+                outcome => return outcome,
+            };
+            // Poolers refuse all of them, and servers before version 14 some.
+            is_pooler = error.sqlstate() == Some(PROTOCOL_VIOLATION);
+            settings.retain(|(name, _)| !is_pooler && !error.message.contains(name));
+        }
     }
 
     async fn start_session(

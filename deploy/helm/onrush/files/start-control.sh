@@ -16,4 +16,4 @@ if [ ! -s "$token" ] && [ ! -e "$ONRUSH_DATA_DIR/trust.json" ]; then
 fi
 
 if [ -s "$token" ]; then export ONRUSH_JOIN_TOKEN="@$token"; fi
-exec onrush "$@"
+exec sh "$(dirname "$0")/start-node.sh" "$@"

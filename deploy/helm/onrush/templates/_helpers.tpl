@@ -101,6 +101,7 @@ volumeMounts:
 env:
   - {name: ONRUSH_DATA_DIR, value: /data/node}
   - {name: ONRUSH_SEEDS, value: {{ include "onrush.seeds" . | quote }}}
+  - {name: POD_IPS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}
   # Empty, and so ignored, unless Kubernetes copies this label from the machine to the pod.
   - name: ONRUSH_ZONE
     valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}

@@ -1,6 +1,10 @@
 {{- if lt (int .Values.control.replicas) 1 }}
 {{- fail "control.replicas: expected at least 1; three survive the loss of one" }}
 {{- end }}
+{{- /* Its pods get a label of at most 63 characters: the name of the StatefulSet, and 11 more. */}}
+{{- if gt (len .Release.Name) 44 }}
+{{- fail "the name of the release is too long: expected at most 44 characters, or no control pod could be created" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,13 +1,29 @@
+{{- $gateway := .Values.gateway }}
+{{- if and $gateway.externalTrafficPolicy (eq $gateway.serviceType "ClusterIP") }}
+{{- fail "gateway.externalTrafficPolicy: needs gateway.serviceType LoadBalancer or NodePort" }}
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-gateway
   labels: {{- include "onrush.labels" . | nindent 4 }}
+  {{- with $gateway.annotations }}
+  annotations:
+    {{- range $name, $value := . }}
+    {{ quote $name }}: {{ quote $value }}
+    {{- end }}
+  {{- end }}
 spec:
-  type: {{ .Values.gateway.serviceType }}
+  type: {{ $gateway.serviceType }}
+  {{- with $gateway.externalTrafficPolicy }}
+  externalTrafficPolicy: {{ quote . }}
+  {{- end }}
+  {{- with $gateway.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ quote . }}
+  {{- end }}
   selector: {{- include "onrush.labels" . | nindent 4 }}
   ports:
-    - {name: gateway, port: 8080, targetPort: gateway}
+    - {name: gateway, port: {{ $gateway.port | default 8080 }}, targetPort: gateway}
 ---
 apiVersion: v1
 kind: Service

@@ -26,6 +26,7 @@ spec:
             - {name: ONRUSH_EPHEMERAL, value: "true"}
             - {name: ONRUSH_JOIN_TOKEN, value: "@/var/run/onrush/join-token"}
             - {name: ONRUSH_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+          command: [tini, -s, --, sh, /etc/onrush/start-node.sh]
           resources: {{ toJson .Values.workers.resources }}
       volumes:
         {{- include "onrush.volumes" . | nindent 8 }}
