@@ -26,7 +26,7 @@ use self::{
 use super::{
     DeployRequest, Deployed, Progress, SetRouteOutcome,
     databases::add_applied,
-    deploy::{apply_file_rules, reuse_asset_parts},
+    deploy::{apply_file_rules, reuse_asset_parts, reuse_code_parts},
 };
 use crate::{
     Api, ApiError, Operation,
@@ -101,7 +101,8 @@ impl Api {
         if options.is_dry_run {
             let known = self.catalog(true).await?;
             for (name, spec) in specs {
-                reuse_asset_parts(&known, &name, spec);
+                reuse_code_parts(&known, &name, spec);
+reuse_asset_parts(&known, &name, spec);
             }
         } else {
             self.admit_code(specs).await?;

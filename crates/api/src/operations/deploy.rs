@@ -8,6 +8,7 @@
 //! 6. Wait until the live nodes can run the version.
 
 mod asset_parts; // the parts of a large site
+mod code_parts; // the parts of a large package or bundle
 mod file_rules; // which programs get a read-only package
 
 use std::{
@@ -24,7 +25,7 @@ use onrush_types::{
 };
 use tokio::{sync::mpsc, time::timeout};
 
-pub(super) use self::{asset_parts::reuse_asset_parts, file_rules::apply_file_rules};
+pub(super) use self::{asset_parts::reuse_asset_parts, code_parts::reuse_code_parts, file_rules::apply_file_rules};
 use super::apps::check_rollback;
 use crate::{
     Api, ApiError, Operation,
@@ -182,6 +183,10 @@ impl Api {
     pub(super) async fn secure_code(&self, deploy: &DeployRequest, progress: &Progress) -> Result<(), ApiError> {
         progress.report("copying", "to a majority of the voters");
         let mut artifacts: Vec<_> = deploy.spec.artifacts_without_asset_parts().collect();
+        // Repair keeps the copies of the live version's parts.
+        if let Some(function) = self.catalog(false).await?.functions.get(&deploy.name) {
+            artifacts.retain(|artifact| !function.latest.spec.code_parts.contains(artifact));
+        }
         artifacts.extend(self.list_new_asset_parts(deploy).await?);
         for artifact in artifacts {
             let units = u32::try_from(artifact.size.div_ceil(BYTES_PER_SECURE_TIMEOUT)).unwrap_or(u32::MAX);

@@ -1,7 +1,7 @@
 use axum::body::{Body, to_bytes};
 use http::Request;
 use onrush_catalog::{CatalogStore as _, Command};
-use onrush_types::{ArtifactRef, ClusterVersion, FunctionName, FunctionSpec, RuntimeKind};
+use onrush_types::{ArtifactRef, ClusterVersion, FunctionName, FunctionSpec, PartIndex, RuntimeKind};
 use serde_json::json;
 use tower::ServiceExt as _;
 
@@ -125,4 +125,34 @@ async fn the_parts_of_another_namespaces_site_need_their_upload_too() {
         let (status, body) = blog.send(method, path, document.to_string()).await;
         assert!(status < 300, "{body}");
     }
+}
+
+#[tokio::test]
+async fn the_parts_of_another_namespaces_code_need_their_upload_too() {
+    let (bench, _) = start().await;
+    let part_text = "a part of the shop's package";
+    let part = bench.artifacts.add(part_text.as_bytes());
+    let index_text = String::from_utf8(PartIndex { parts: vec![part] }.to_bytes()).unwrap();
+    let index = bench.artifacts.add(index_text.clone().leak().as_bytes());
+    let name = FunctionName::new("shop".parse().unwrap(), "server".parse().unwrap());
+    let spec = FunctionSpec { code_parts: vec![part], ..FunctionSpec::new(RuntimeKind::Process, index) };
+    commit(&bench, Command::PutFunction { name, spec, expected: None }).await;
+
+    // Digests are not secret, so anyone can write the index.
+    let blog = Deployer::new(&bench, "blog", &["blog:deploy", "*:read"]).await;
+    assert_eq!(blog.upload(index, &index_text).await, 200);
+    let deploy = async |runtime: &str| {
+        let document = json!({ "runtime": runtime, "digest": index.digest }).to_string();
+        blog.send("PUT", "/v1/namespaces/blog/functions/copy", document).await
+    };
+    for runtime in ["process", "js"] {
+        let (status, body) = deploy(runtime).await;
+        assert!(status == 404 && body.contains(&part.digest.to_string()), "{body}");
+    }
+    let (_, missing) = blog.send("POST", "/v1/artifacts/missing", json!({ "artifacts": [part] }).to_string()).await;
+    assert!(missing.contains(&part.digest.to_string()), "{missing}");
+
+    // The next check refuses it, because this node runs only components.
+    assert_eq!(blog.upload(part, part_text).await, 200);
+    assert!(deploy("process").await.1.contains("runs no process functions"));
 }
