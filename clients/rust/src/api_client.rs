@@ -29,6 +29,9 @@ use crate::{
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Maximum size of a received HTTP/2 frame. Each one takes a system call on both sides.
+const MAX_FRAME_BYTES: u32 = 256 << 10;
+
 /// Maximum size of a reply in bytes. A catalog of ten thousand functions fits.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
@@ -205,6 +208,7 @@ async fn connect_plain(api: &str) -> Result<Channel, ClientError> {
     let endpoint = endpoint
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
+        .max_frame_size(MAX_FRAME_BYTES)
         // As in `dial`: cancelled requests must not end the connection, and a machine that fails does not close it.
         .http2_max_local_error_reset_streams(None)
         .http2_keep_alive_interval(Duration::from_secs(10))

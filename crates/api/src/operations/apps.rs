@@ -102,7 +102,7 @@ impl Api {
             let known = self.catalog(true).await?;
             for (name, spec) in specs {
                 reuse_code_parts(&known, &name, spec);
-reuse_asset_parts(&known, &name, spec);
+                reuse_asset_parts(&known, &name, spec);
             }
         } else {
             self.admit_code(specs).await?;

@@ -49,8 +49,8 @@ pub(super) async fn result(context: &CommandContext, args: &ResultArgs) -> Resul
         let response = Response::from(http::Response::new(reply.body));
         match &args.output {
             Some(path) if has_finished => write_to_file(response, path).await?,
-            Some(_) => copy_body(response, tokio::io::stderr()).await.map(drop)?,
-            None => copy_body(response, tokio::io::stdout()).await.map(drop)?,
+            Some(_) => copy_body(response, std::io::stderr()).await.map(drop)?,
+            None => copy_body(response, std::io::stdout()).await.map(drop)?,
         }
     }
     if matches!(call.state.as_str(), "waiting" | "running") {

@@ -15,10 +15,10 @@ use onrush_proto::v1::{HttpHeader, InvokeRequest};
 use onrush_types::{Code, FunctionRef, Qualifier};
 use reqwest::{Body, Method, Response, StatusCode, redirect};
 use serde::Deserialize;
-use tokio::io::AsyncWriteExt as _;
+use tokio::task::spawn_blocking;
 use tokio_util::io::ReaderStream;
 
-use super::{CommandContext, async_calls, deploy::gateway_name};
+use super::{CommandContext, async_calls, deploy::gateway_name, object::CHUNK_BYTES};
 use crate::{
     args::{InvokeArgs, OutputFormat},
     client::parse_function_ref,
@@ -29,6 +29,9 @@ use crate::{
 
 /// The beginning of a response that is kept to explain a failure. Errors of the platform are shorter.
 const ERROR_BYTES: usize = 16 << 10;
+
+/// The most chunks of a body that are handed to the writing thread together.
+const MAX_BATCH: usize = 64;
 
 /// How to call functions of a private cluster without this command.
 const CURL_EXAMPLE: &str = "For larger bodies, call the gateway: curl --cacert ca.pem -H \"authorization: Bearer \
@@ -63,7 +66,7 @@ pub(super) async fn run(context: &CommandContext, args: InvokeArgs) -> Result<()
         let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
         let is_empty = match &file {
             Some(path) => write_to_file(response, path).await.map(|()| false)?,
-            None => copy_body(response, tokio::io::stdout()).await?.is_empty(),
+            None => copy_body(response, io::stdout()).await?.is_empty(),
         };
         if let Some(note) = describe_response(status, location.as_deref(), is_empty)
             && context.format == OutputFormat::Table
@@ -110,13 +113,10 @@ fn describe_response(status: StatusCode, location: Option<&str>, is_empty: bool)
 async fn copy_failed_body(response: Response, failure: &FailedResponse, has_file: bool) -> Result<Vec<u8>, CliError> {
     let is_terminal = if has_file { io::stderr().is_terminal() } else { io::stdout().is_terminal() };
     if !failure.is_body_shown(is_terminal) {
-        return copy_body(response, tokio::io::sink()).await;
+        return copy_body(response, io::sink()).await;
     }
-    let beginning = if has_file {
-        copy_body(response, tokio::io::stderr()).await?
-    } else {
-        copy_body(response, tokio::io::stdout()).await?
-    };
+    let beginning =
+        if has_file { copy_body(response, io::stderr()).await? } else { copy_body(response, io::stdout()).await? };
     if !beginning.is_empty() && (has_file || is_terminal) {
         // The body may not end with a line break.
         output::print_note("");
@@ -133,14 +133,14 @@ pub(super) async fn write_to_file(response: Response, path: &Path) -> Result<(),
     if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
         // Devices such as /dev/null must not be replaced.
         let file = tokio::fs::File::create(path).await.map_err(convert_error)?;
-        return copy_body(response, file).await.map(drop);
+        return copy_body(response, file.into_std().await).await.map(drop);
     }
     let temporary = create_beside(&target, 0o666).map_err(convert_error)?;
     if let Some(existing) = existing {
         temporary.as_file().set_permissions(existing.permissions()).map_err(convert_error)?;
     }
     let (file, temporary_path) = temporary.into_parts();
-    copy_body(response, tokio::fs::File::from_std(file)).await?;
+    copy_body(response, file).await?;
     temporary_path.persist(target).map_err(|error| convert_error(error.error))
 }
 
@@ -240,7 +240,7 @@ fn function_url(gateway: &str, target: &FunctionRef, path: &str) -> Result<Strin
 /// The request body from `--data`: text, `@FILE`, or `-` for standard input.
 async fn request_body(data: &str) -> Result<Body, CliError> {
     if data == "-" {
-        return Ok(Body::wrap_stream(ReaderStream::new(tokio::io::stdin())));
+        return Ok(Body::wrap_stream(ReaderStream::with_capacity(tokio::io::stdin(), CHUNK_BYTES)));
     }
     let Some(path) = data.strip_prefix('@') else { return Ok(Body::from(data.to_owned())) };
     let convert_error = |error| CliError::bad_request(format!("--data: file {path}: {error}"));
@@ -248,7 +248,7 @@ async fn request_body(data: &str) -> Result<Body, CliError> {
     if file.metadata().await.map_err(convert_error)?.is_dir() {
         return Err(CliError::bad_request(format!("--data: {path} is a directory; expected a file")));
     }
-    Ok(Body::from(file))
+    Ok(Body::wrap_stream(ReaderStream::with_capacity(file, CHUNK_BYTES)))
 }
 
 /// A response with a status of 400 or above, which makes the command fail.
@@ -301,21 +301,37 @@ impl FailedResponse {
     }
 }
 
-/// Copies the body, and returns its beginning.
+/// Copies the body, and returns its beginning. Chunks that have arrived together are written together, and none waits
+/// for the next one.
 pub(super) async fn copy_body(response: Response, mut output: impl BodyOutput) -> Result<Vec<u8>, CliError> {
     let mut filter = BodyFilter::new(output.shows_text());
     let mut beginning = Vec::new();
-    let mut chunks = response.bytes_stream();
-    while let Some(chunk) = chunks.next().await {
+    let mut batches = response.bytes_stream().ready_chunks(MAX_BATCH);
+    while let Some(batch) = batches.next().await {
+        for chunk in batch.iter().flatten() {
+            beginning.extend(chunk.iter().take(ERROR_BYTES - beginning.len()));
+        }
+        // On another thread, so that the connection answers pings while a pipe is full.
+        let write = move || write_batch(batch, &mut filter, &mut output).map(|()| (filter, output));
+        (filter, output) = spawn_blocking(write).await.map_err(io::Error::other)??;
+    }
+    output.write_all(&filter.finish())?;
+    output.flush()?;
+    Ok(beginning)
+}
+
+fn write_batch(
+    batch: Vec<reqwest::Result<Bytes>>,
+    filter: &mut BodyFilter,
+    output: &mut impl BodyOutput,
+) -> Result<(), CliError> {
+    for chunk in batch {
         let chunk =
             chunk.map_err(|error| CliError::new(Code::OutcomeUnknown, format!("the response broke off: {error}")))?;
-        output.write_all(&filter.push(&chunk)).await?;
-        output.flush().await?;
-        beginning.extend(chunk.iter().take(ERROR_BYTES - beginning.len()));
+        output.write_all(&filter.push(&chunk))?;
+        output.flush()?;
     }
-    output.write_all(&filter.finish()).await?;
-    output.flush().await?;
-    Ok(beginning)
+    Ok(())
 }
 
 fn convert_gateway_error(gateway: &str, error: &reqwest::Error) -> CliError {
@@ -345,6 +361,16 @@ mod tests {
             assert_eq!(function_url(gateway, &parse_function_ref(name, None).unwrap(), path).unwrap(), expected);
         }
         assert!(function_url("http://g:1", &parse_function_ref("a", None).unwrap(), "x").is_err());
+    }
+
+    #[tokio::test]
+    async fn what_has_arrived_is_written_before_a_broken_response_fails() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let chunks = (0..3 * MAX_BATCH).map(|_| Ok(Bytes::from_static(b"ab"))).chain([Err(io::Error::other("cut"))]);
+        let response = Response::from(http::Response::new(Body::wrap_stream(futures::stream::iter(chunks))));
+        let error = copy_body(response, file.reopen().unwrap()).await.unwrap_err();
+        assert!(matches!(error, CliError::Failed { code: Code::OutcomeUnknown, .. }), "{error:?}");
+        assert_eq!(fs::read_to_string(file.path()).unwrap(), "ab".repeat(3 * MAX_BATCH));
     }
 
     #[test]

@@ -39,7 +39,7 @@ use crate::{
 };
 
 /// Size of the chunks in which a file is read.
-const CHUNK_BYTES: usize = 256 << 10;
+pub(super) const CHUNK_BYTES: usize = 256 << 10;
 
 /// Media types by the ending of a file's name. For others, use `--type`.
 const MEDIA_TYPES: [(&str, &str); 24] = [
@@ -171,7 +171,7 @@ async fn get(context: &CommandContext, args: &ObjectGetArgs) -> Result<(), CliEr
 async fn write_body(response: Response, output: Option<&Path>) -> Result<(), CliError> {
     match output {
         Some(file) => write_to_file(response, file).await,
-        None => copy_body(response, tokio::io::stdout()).await.map(drop),
+        None => copy_body(response, std::io::stdout()).await.map(drop),
     }
 }
 

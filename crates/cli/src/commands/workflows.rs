@@ -112,7 +112,7 @@ async fn print_step(
     let request = http::Request::get(format!("/v1/runs/{}/steps/{}/{part}", args.id, args.step));
     let request = request.body(reqwest::Body::from("")).map_err(|error| CliError::internal(error.to_string()))?;
     let response = context.connect().await?.send(request).await?;
-    super::invoke::copy_body(response, tokio::io::stdout()).await.map(drop)
+    super::invoke::copy_body(response, std::io::stdout()).await.map(drop)
 }
 
 async fn show_runs(context: &CommandContext, name: &str) -> Result<(), CliError> {

@@ -1,29 +1,30 @@
 //! The places that bodies are copied to.
 
-use std::io::{self, IsTerminal as _};
+use std::{
+    fs::File,
+    io::{self, IsTerminal as _, Write},
+};
 
-use tokio::io::AsyncWrite;
-
-/// A destination of a body.
-pub(crate) trait BodyOutput: AsyncWrite + Unpin {
+/// A destination of a body. Writes may block.
+pub(crate) trait BodyOutput: Write + Send + 'static {
     /// Whether it is the terminal, and the user has not asked for the bytes with `-o FILE`.
     fn shows_text(&self) -> bool {
         false
     }
 }
 
-impl BodyOutput for tokio::io::Stdout {
+impl BodyOutput for io::Stdout {
     fn shows_text(&self) -> bool {
-        io::stdout().is_terminal()
+        self.is_terminal()
     }
 }
 
-impl BodyOutput for tokio::io::Stderr {
+impl BodyOutput for io::Stderr {
     fn shows_text(&self) -> bool {
-        io::stderr().is_terminal()
+        self.is_terminal()
     }
 }
 
-impl BodyOutput for tokio::fs::File {}
+impl BodyOutput for File {}
 
-impl BodyOutput for tokio::io::Sink {}
+impl BodyOutput for io::Sink {}
