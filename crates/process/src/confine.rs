@@ -13,6 +13,7 @@
 //! Reasons and alternatives: `docs/internals/design/programs.md`.
 mod bubblewrap; // which files a program sees
 mod cgroups; // limits of memory, processes and processor time
+mod command_streams; // pipes and terminals of one-off commands; unsafe
 mod config;
 mod data_limit; // bounds allocations without a control group; unsafe
 mod egress_addresses; // how a program sees the hosts of `egress`
@@ -41,6 +42,7 @@ use onrush_types::{IsolationLayer, ProcessSpec};
 use tokio::sync::OnceCell;
 
 use self::{bubblewrap::BubblewrapOptions, cgroups::ProgramCgroups, probe::HostSupport};
+pub(crate) use self::command_streams::{CommandStreams, NodeStreams};
 pub use self::{
     config::Config,
     egress_addresses::EgressDestination,

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use onrush_runtime::PrepareError;
+use onrush_runtime::{CommandLine, PrepareError};
 use onrush_types::{FunctionSpec, LAMBDA_PREFIX, Language, ManagedRuntime};
 use serde::Deserialize;
 
@@ -22,6 +22,9 @@ const IMAGE_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbi
 
 /// Where AWS's base images have their SDKs.
 const LAMBDA_RUNTIME_DIR: &str = "/var/runtime";
+
+/// What only a shell would understand in a command.
+const SHELL_SIGNS: &[char] = &['\n', '"', '#', '$', '&', '\'', '(', ')', '*', ';', '<', '>', '?', '\\', '`', '|', '~'];
 
 /// The command of a version, as its processes see it.
 pub(crate) struct EntryPoint {
@@ -84,6 +87,23 @@ impl EntryPoint {
             entry.words.splice(..0, ["/bin/sh", "-c", &script, "sh"].map(OsString::from));
         }
         Ok(entry)
+    }
+
+    /// Replaces the program with a one-off command, which keeps its folder and its search paths.
+    pub(crate) fn use_command(&mut self, line: &CommandLine, files: &VersionFiles) -> Result<(), PrepareError> {
+        let has_shell = files.image.as_ref().is_none_or(|image| image.has_shell);
+        self.words = match line {
+            CommandLine::Run(words) => words.iter().map(OsString::from).collect(),
+            CommandLine::BeforeRelease(text) if has_shell => ["/bin/sh", "-c", &with_exec(text)].map(OsString::from).into(),
+            CommandLine::BeforeRelease(text) if text.trim().contains(SHELL_SIGNS) => {
+                let why = "the image has no /bin/sh, so the command can be only a program and plain arguments";
+                return Err(PrepareError::Unfit(why.to_owned()));
+            }
+            CommandLine::BeforeRelease(text) => text.split_whitespace().map(OsString::from).collect(),
+        };
+        let program = self.words.first().ok_or_else(|| PrepareError::Unfit("the command is empty".to_owned()))?;
+        self.name = format!("{program:?}");
+        Ok(())
     }
 
     fn set(&mut self, name: &str, value: &str) {

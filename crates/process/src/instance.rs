@@ -18,7 +18,7 @@ use tokio::{process::Child, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::output_pipe::OutputPipe;
-pub(crate) use self::watchdog::Liveness;
+pub(crate) use self::{command::run_command, watchdog::Liveness};
 use crate::{
     Config,
     confine::{ProgramHandle, RunningProgram, Sandbox},
@@ -42,6 +42,8 @@ use crate::{
     version_files::VersionFiles,
 };
 
+mod command; // one-off commands
+mod command_pipes; // their input and output
 mod output_pipe;
 mod start_outcome; // waits until a process is ready, and explains why it is not
 mod watchdog; // replaces a server that answers nothing any more

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use onrush_runtime::CommandLine;
 
 const STARTS: &str = "onrush_process_starts_total";
 const START_TIME: &str = "onrush_process_start_seconds";
 const RUNNING: &str = "onrush_process_running";
 const FROZEN: &str = "onrush_process_frozen";
 const CRASHES: &str = "onrush_process_crashes_total";
+const COMMANDS: &str = "onrush_process_commands_total";
 
 pub(crate) fn describe() {
     describe_counter!(STARTS, "starts of programs, by `outcome`: `ok` or `failed`");
@@ -16,8 +18,15 @@ pub(crate) fn describe() {
     describe_gauge!(RUNNING, "processes of programs, including those that are starting");
     describe_gauge!(FROZEN, "processes of programs that are frozen after their idle timeout");
     describe_counter!(CRASHES, "processes of programs that exited unexpectedly after their start");
+    describe_counter!(
+        COMMANDS,
+        "one-off commands that have ended, by `kind`: `before-release` or `run`, and `outcome`: `ok` or `failed`"
+    );
     for outcome in ["ok", "failed"] {
         counter!(STARTS, "outcome" => outcome).increment(0);
+        for kind in ["before-release", "run"] {
+            counter!(COMMANDS, "kind" => kind, "outcome" => outcome).increment(0);
+        }
     }
     gauge!(RUNNING).increment(0);
     gauge!(FROZEN).increment(0);
@@ -31,6 +40,14 @@ pub(crate) fn record_start(duration: Duration) {
 
 pub(crate) fn record_failed_start() {
     counter!(STARTS, "outcome" => "failed").increment(1);
+}
+
+pub(crate) fn record_command(line: &CommandLine, is_ok: bool) {
+    let kind = match line {
+        CommandLine::BeforeRelease(_) => "before-release",
+        CommandLine::Run(_) => "run",
+    };
+    counter!(COMMANDS, "kind" => kind, "outcome" => if is_ok { "ok" } else { "failed" }).increment(1);
 }
 
 pub(crate) fn record_crash() {

@@ -57,7 +57,6 @@ pub(crate) fn build_command(template: &ProcessTemplate, endpoints: &[EndpointVar
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        .process_group(0)
         .kill_on_drop(true);
     command
 }

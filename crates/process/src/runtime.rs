@@ -9,7 +9,7 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_egress::HostConnector;
-use onrush_runtime::{Artifact, GuestLog, Inspection, PrepareError, Prepared, PythonPlatform, Runtime};
+use onrush_runtime::{Artifact, CommandIo, CommandResult, CommandSpec, GuestLog, Inspection, PrepareError, Prepared, PythonPlatform, Runtime};
 use onrush_seams::WallClock;
 use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;
@@ -26,7 +26,7 @@ use crate::{
     entry_point::EntryPoint,
     frozen_eviction::evict_frozen,
     http_port::ReservedPort,
-    instance::ProcessTemplate,
+    instance::{self, ProcessTemplate},
     interpreter,
     orphan_reaper::OrphanReaper,
     package::PackageArchive,
@@ -159,12 +159,27 @@ impl ProcessRuntime {
         sandbox: Sandbox,
         entry: EntryPoint,
     ) -> Result<Arc<dyn Prepared>, PrepareError> {
+        let function = artifact.function.clone();
+        let version = artifact.version;
+        let pool = ProcessPool::new(self.create_template(artifact, spec, files, sandbox, entry)?, function, version);
+        self.pools.lock().push(Arc::downgrade(&pool));
+        Ok(Arc::new(PreparedProgram::new(pool)))
+    }
+
+    fn create_template(
+        &self,
+        artifact: Artifact,
+        spec: Arc<FunctionSpec>,
+        files: VersionFiles,
+        sandbox: Sandbox,
+        entry: EntryPoint,
+    ) -> Result<ProcessTemplate, PrepareError> {
         let state = self.state.get();
         let egress_log = Arc::clone(&artifact.log);
         let is_read_only = matches!(sandbox, Sandbox::Confined(_)) && files.has_read_only_package();
         let has_scratch = artifact.spec.process.scratch.is_some();
         let read_only_watch = (is_read_only && has_scratch).then(|| ReadOnlyWatch::new(Arc::clone(&artifact.log)));
-        let template = ProcessTemplate {
+        Ok(ProcessTemplate {
             package_ports: find_package_ports(&spec, &sandbox)?,
             is_trial: AtomicBool::new(false),
             // Without a sandbox, the package also has the files that calls have written.
@@ -184,10 +199,21 @@ impl ProcessRuntime {
             read_only_watch,
             clock: Arc::clone(&self.clock),
             reaper: self.reaper.get_or_init(|| OrphanReaper::start(&self.folder.path)).clone(),
-        };
-        let pool = ProcessPool::new(template, artifact.function, artifact.version);
-        self.pools.lock().push(Arc::downgrade(&pool));
-        Ok(Arc::new(PreparedProgram::new(pool)))
+        })
+    }
+
+    async fn unpack(&self, artifact: &Artifact) -> Result<(VersionFiles, Sandbox, EntryPoint), PrepareError> {
+        let confinement = self.confinement.for_program(&artifact.spec.process).await;
+        let folder = Arc::clone(&self.folder);
+        let owned = artifact.clone();
+        let unpacked = tokio::task::spawn_blocking(move || {
+            let files = folder.unpack(&owned, &confinement)?;
+            let sandbox = confinement.create_sandbox(&owned.spec, files.for_sandbox(), &folder.path)?;
+            let entry = EntryPoint::new(&owned.spec, &files, &sandbox)?;
+            Ok::<_, PrepareError>((files, sandbox, entry))
+        });
+        let unpacked = unpacked.await.map_err(|error| PrepareError::Failed(error.to_string()))?;
+        unpacked.inspect_err(|_| self.folder.delete_unused(Duration::ZERO))
     }
 }
 
@@ -256,20 +282,18 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError> {
-        let confinement = self.confinement.for_program(&artifact.spec.process).await;
-        let folder = Arc::clone(&self.folder);
-        let owned = artifact.clone();
-        let unpacked = tokio::task::spawn_blocking(move || {
-            let files = folder.unpack(&owned, &confinement)?;
-            let sandbox = confinement.create_sandbox(&owned.spec, files.for_sandbox(), &folder.path)?;
-            let entry = EntryPoint::new(&owned.spec, &files, &sandbox)?;
-            Ok::<_, PrepareError>((files, sandbox, entry))
-        });
-        let unpacked = unpacked.await.map_err(|error| PrepareError::Failed(error.to_string()))?;
-        let (files, sandbox, entry) = unpacked.inspect_err(|_| self.folder.delete_unused(Duration::ZERO))?;
-
+        let (files, sandbox, entry) = self.unpack(&artifact).await?;
         let spec = Arc::clone(&artifact.spec);
         self.create_pool(artifact, spec, files, sandbox, entry)
+    }
+
+    /// Creates no pool, which would start the warm processes of a version that is not live.
+    async fn run_command(&self, artifact: Artifact, command: &CommandSpec, io: &mut CommandIo) -> CommandResult {
+        let (files, sandbox, mut entry) = self.unpack(&artifact).await?;
+        entry.use_command(&command.line, &files)?;
+        let spec = Arc::clone(&artifact.spec);
+        let template = self.create_template(artifact, spec, files, sandbox, entry)?;
+        instance::run_command(Arc::new(template), command, io).await
     }
 
     async fn find_interpreter(&self, wanted: ManagedRuntime) -> Option<ManagedRuntime> {

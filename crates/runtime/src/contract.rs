@@ -19,6 +19,8 @@ use onrush_types::{
     VersionNumber,
 };
 
+use crate::{CommandError, CommandIo, CommandResult, CommandSpec};
+
 /// A version's code, with everything that is needed to prepare it.
 #[derive(Clone)]
 pub struct Artifact {
@@ -197,6 +199,15 @@ pub trait Runtime: Send + Sync {
     /// # Errors
     /// See [`PrepareError`].
     async fn prepare(&self, artifact: Artifact) -> Result<Arc<dyn Prepared>, PrepareError>;
+
+    /// Runs a one-off command in a sandbox of the version, which need not be deployed. None of its processes is left
+    /// when this returns. The artifact's log gets its output too.
+    ///
+    /// # Errors
+    /// See [`CommandError`].
+    async fn run_command(&self, _artifact: Artifact, _command: &CommandSpec, _io: &mut CommandIo) -> CommandResult {
+        Err(CommandError::failed(Code::BadRequest, "only programs can run commands"))
+    }
 
     /// The installed interpreter that serves a managed runtime without a base image, with its real version.
     async fn find_interpreter(&self, _wanted: ManagedRuntime) -> Option<ManagedRuntime> {

@@ -4,12 +4,14 @@
 //! Knows: what a worker asks of a runtime, and what a runtime may expect of a worker.
 //! Does not know: how a function is executed, which node this is, who calls.
 mod code_parts; // large code, whose artifact is an index
+mod command; // one-off commands
 mod contract;
 #[cfg(feature = "test-util")]
 pub mod fake;
 mod line_writer; // a function's output, line by line
 
 pub use self::{
+    command::{CommandError, CommandEvent, CommandHandle, CommandIo, CommandLine, CommandResult, CommandSpec, Terminal},
     code_parts::CodePart,
     contract::{
         Artifact, CallPriority, CodePeers, CompiledFile, GuestLog, Inspection, Permit, PrepareError, Prepared,

@@ -19,18 +19,18 @@ use super::{
     bubblewrap::IMAGE_PATH,
     privileges::switch_user,
     protocol::ImageRequest,
-    writable_layer::{WritablePaths, create_folder, mount_layer, mount_overlay, mount_package},
+    writable_layer::{LayerChanges, WritablePaths, create_folder, mount_layer, mount_overlay, mount_package},
 };
 
 /// Mounts the image with a writable layer in memory, and enters it. `host_user` owns the files on a node that runs as
-/// root. Returns the folder with the changes to the image.
-pub(super) fn enter(image: &ImageRequest, package: Option<&WritablePaths>, host_user: Option<u32>) -> io::Result<File> {
+/// root.
+pub(super) fn enter(image: &ImageRequest, package: Option<&WritablePaths>, host_user: Option<u32>) -> io::Result<LayerChanges> {
     mount_layer(image.writable_bytes)?;
     create_folder("root", None)?;
     mount_overlay(IMAGE_PATH, "image", "root", host_user)?;
-    let changes = File::open("image")?;
+    let mut changes = LayerChanges { image: Some(File::open("image")?), package: None };
     if let Some(writable) = package {
-        mount_package(writable, host_user)?;
+        changes.package = mount_package(writable, host_user)?;
     }
     copy_devices(host_user)?;
     for path in &image.mounts {

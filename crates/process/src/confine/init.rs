@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, BufRead as _, BufReader, IoSlice, PipeWriter, Read, Write as _},
+    io::{self, BufRead as _, BufReader, IoSlice, IoSliceMut, PipeWriter, Read, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     os::{
         fd::{AsFd, BorrowedFd, OwnedFd, RawFd},
@@ -14,7 +14,7 @@ use std::{
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     net::{
-        AddressFamily, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType, connect, sendmsg,
+        AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType, connect, sendmsg,
         socket_with,
     },
     process::{
@@ -25,7 +25,7 @@ use rustix::{
 };
 
 use super::{
-    TASK_ROOT,
+    CommandStreams, TASK_ROOT,
     bubblewrap::WRITABLE_PACKAGE_PATH,
     data_limit::limit_data,
     egress_addresses::UDP_PREFIX,
@@ -35,7 +35,8 @@ use super::{
         CONNECTED, InitRequest, NOT_CONNECTED, PortRequest, ProbeResult, ProcessLimits, ProgramCommand, VERSION,
         loopback,
     },
-    seccomp, writable_layer,
+    seccomp,
+    writable_layer::{self, LayerChanges},
 };
 
 /// The exit status of programs such as `env` and `timeout` when they fail themselves.
@@ -108,12 +109,28 @@ fn bind(argument: &str) -> Option<OwnedFd> {
     }
 }
 
+/// Reads the node's request, and the streams that come with its first byte.
+fn read_request(control: &mut BufReader<UnixStream>) -> io::Result<(Vec<u8>, Option<CommandStreams>)> {
+    let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+    let mut ancillary = RecvAncillaryBuffer::new(&mut space);
+    let mut line = vec![b' '];
+    recvmsg(control.get_ref(), &mut [IoSliceMut::new(&mut line)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)?;
+    let mut files = Vec::new();
+    for message in ancillary.drain() {
+        if let RecvAncillaryMessage::ScmRights(received) = message {
+            files.extend(received);
+        }
+    }
+
+    control.read_until(b'\n', &mut line)?;
+    Ok((line, <[OwnedFd; 3]>::try_from(files).ok().map(CommandStreams)))
+}
+
 /// Carries out the node's request. `result` is closed when the program runs.
 fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWriter>) -> Result<ExitCode, String> {
-    let mut line = String::new();
-    control.read_line(&mut line).map_err(|error| format!("cannot read the node's request: {error}"))?;
+    let (line, streams) = read_request(&mut control).map_err(|error| format!("cannot read the node's request: {error}"))?;
     let request: InitRequest =
-        serde_json::from_str(&line).map_err(|error| format!("the node's request is invalid: {error}"))?;
+        serde_json::from_slice(&line).map_err(|error| format!("the node's request is invalid: {error}"))?;
     if request.version != VERSION {
         let node = &request.version;
         return Err(format!(
@@ -132,12 +149,12 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
         fs::write("/proc/self/oom_score_adj", "1000").ok();
     }
     let control = control.into_inner();
-    let image_changes = mount_files(&request)?;
+    let changes = mount_files(&request)?;
     if request.shares_layer {
-        send_written_folders(&control, image_changes.as_ref())
+        send_written_folders(&control, &changes)
             .map_err(|error| format!("cannot show its files to the node: {error}"))?;
     }
-    drop(image_changes);
+    drop(changes);
 
     let is_first_process = request.image.as_ref().is_some_and(|image| image.is_first_process);
     let forked = if is_first_process { first_process::fork_into_namespace() } else { Ok(None) };
@@ -147,6 +164,9 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
     let program = restrict(&request, forked.is_none())?;
 
     let mut command = create_command(program, request.limits.data_bytes);
+    if let Some(streams) = streams {
+        streams.attach(&mut command);
+    }
     let pid = match forked {
         Some(pid) => pid,
         None if program.server && !is_first_process => spawn(&mut command).map_err(|it| describe_start_error(&it))?,
@@ -158,8 +178,8 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
         .map_err(|error| format!("lost contact with the program: {error}"))
 }
 
-/// Mounts the image and the writable layer, as far as the program has them. Returns the changes to the image.
-fn mount_files(request: &InitRequest) -> Result<Option<File>, String> {
+/// Mounts the image and the writable layer, as far as the program has them.
+fn mount_files(request: &InitRequest) -> Result<LayerChanges, String> {
     if request.image.is_some() || request.package.is_some() {
         // Applies to the sandbox's own network. If it fails, only servers on low ports do not start.
         fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0").ok();
@@ -167,25 +187,26 @@ fn mount_files(request: &InitRequest) -> Result<Option<File>, String> {
     let needs = "overlayfs, and Linux 5.11 if the node is not root";
     if let Some(image) = &request.image {
         let entered = image_root::enter(image, request.package.as_ref().map(|package| &package.paths), request.user);
-        return entered.map(Some).map_err(|error| format!("cannot mount its image: {error} (images need {needs})"));
+        return entered.map_err(|error| format!("cannot mount its image: {error} (images need {needs})"));
     }
 
-    let Some(package) = request.package.as_ref().filter(|package| !package.paths.is_empty()) else { return Ok(None) };
+    let Some(package) = request.package.as_ref().filter(|package| !package.paths.is_empty()) else { return Ok(LayerChanges::default()) };
     match writable_layer::mount_for_package(package, request.user) {
-        Ok(()) => {}
+        Ok(changes) => return Ok(changes),
         Err(error) if package.paths.is_partial() => {
             return Err(format!("cannot mount the paths in `scratch`: {error} (they need {needs})"));
         }
         // Most servers never write to their package, and they run on hosts without overlayfs too.
         Err(error) => eprintln!("onrush: {TASK_ROOT} is read-only, because overlayfs failed: {error}"),
     }
-    Ok(None)
+    Ok(LayerChanges::default())
 }
 
-fn send_written_folders(control: &UnixStream, image_changes: Option<&File>) -> io::Result<()> {
+fn send_written_folders(control: &UnixStream, changes: &LayerChanges) -> io::Result<()> {
     let shared_memory = File::open("/dev/shm")?;
-    let files = image_changes.map_or_else(|| File::open("/tmp"), File::try_clone)?;
-    send(control, CONNECTED, &[shared_memory.as_fd(), files.as_fd()])
+    let files = changes.image.as_ref().map_or_else(|| File::open("/tmp"), File::try_clone)?;
+    let folders: Vec<_> = [&shared_memory, &files].into_iter().chain(&changes.package).map(AsFd::as_fd).collect();
+    send(control, CONNECTED, &folders)
 }
 
 /// Applies the limits, landlock and seccomp. Without a program, the error is the result of the probe.
@@ -350,8 +371,8 @@ fn begin_connect(server: SocketAddr) -> rustix::io::Result<OwnedFd> {
 }
 
 /// Sends one byte, together with open files.
-fn send(control: &UnixStream, byte: u8, files: &[BorrowedFd<'_>]) -> io::Result<()> {
-    let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+pub(super) fn send(control: impl AsFd, byte: u8, files: &[BorrowedFd<'_>]) -> io::Result<()> {
+    let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     if !files.is_empty() && !ancillary.push(SendAncillaryMessage::ScmRights(files)) {
         return Err(io::ErrorKind::InvalidInput.into());

@@ -12,10 +12,10 @@ use tokio::{
 };
 
 use super::{
-    Sandbox,
+    CommandStreams, Sandbox, TASK_ROOT,
     cgroups::ProgramCgroup,
     egress_addresses::EgressDestination,
-    init::describe_start_error,
+    init::{describe_start_error, send},
     init_process::{InitProcess, receive, spawn_program},
     protocol::{InitRequest, PortRequest, ProgramCommand, loopback},
     sandbox::ConfinedSandbox,
@@ -152,6 +152,31 @@ impl Launch {
     /// # Errors
     /// Why the program does not start.
     pub async fn start(self, mut command: Command, is_server: bool) -> Result<RunningProgram, String> {
+        command.process_group(0);
+        self.spawn(command, is_server).await
+    }
+
+    /// Starts a one-off command with these streams. The init process stays with it, and is the sandbox's first one.
+    pub(crate) async fn start_command(
+        mut self,
+        mut command: Command,
+        streams: CommandStreams,
+    ) -> Result<RunningProgram, String> {
+        let Some(process) = &mut self.0 else {
+            streams.attach(command.as_std_mut());
+            return self.spawn(command, false).await;
+        };
+        if let Some(image) = &mut process.request.image {
+            image.is_first_process = false;
+        }
+        // The socket is empty, so this does not have to wait.
+        let sent = send(&process.init.control, b' ', &streams.as_fds());
+        sent.map_err(|error| format!("the connection to its sandbox broke: {error}"))?;
+        drop(streams);
+        self.spawn(command, true).await
+    }
+
+    async fn spawn(self, mut command: Command, is_server: bool) -> Result<RunningProgram, String> {
         let Some(PreparedProcess { mut init, cgroup, mut request, timeout: limit, .. }) = self.0 else {
             let child = spawn_program(&mut command).map_err(|error| describe_start_error(&error))?;
             let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
@@ -176,7 +201,7 @@ impl Launch {
         // The message was sent before the program started.
         let message = if request.shares_layer { timeout(limit, receive(&control)).await.ok() } else { None };
         let files = message.and_then(Result::ok).into_iter().flat_map(|message| message.files);
-        let paths = ["/dev/shm", if request.image.is_some() { "/" } else { "/tmp" }];
+        let paths = ["/dev/shm", if request.image.is_some() { "/" } else { "/tmp" }, TASK_ROOT];
         let written_folders = files.zip(paths).map(|(file, path)| WrittenFolder { file, path }).collect();
         let port_access =
             if is_server { PortAccess::Init(Arc::new(Mutex::new(control))) } else { PortAccess::Unavailable };
@@ -257,7 +282,7 @@ impl ProgramHandle {
         self.stop_signal
     }
 
-    /// Empty unless they were shared before the start. A package is not among them.
+    /// Empty unless they were shared before the start.
     pub(crate) fn written_folders(&self) -> &[WrittenFolder] {
         &self.written_folders
     }

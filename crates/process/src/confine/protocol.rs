@@ -2,12 +2,13 @@
 //!
 //! 1. The init process sends one byte, with the listener of the Runtime API and the reading end of the result pipe.
 //! 2. For each address among its arguments it sends [`CONNECTED`] with a listener, or [`NOT_CONNECTED`].
-//! 3. The node sends an [`InitRequest`], one line of JSON.
-//! 4. If the request asks for it, the init process sends one byte, with two folders in which the program writes:
-//!    `/dev/shm`, and `/tmp` or the changes to its image.
+//! 3. The node sends an [`InitRequest`], one line of JSON. For a one-off command, a space with its three standard
+//!    streams comes first.
+//! 4. If the request asks for it, the init process sends one byte, with the folders in which the program writes:
+//!    `/dev/shm`, `/tmp` or the changes to its image and, if that is writable, the changes to its package.
 //! 5. The init process writes an error to the pipe, or closes the pipe when the program runs.
 //!
-//! For HTTP servers the init process stays. The node then sends a [`PortRequest`], and gets one byte and, if it is
+//! For HTTP servers and commands the init process stays. The node then sends a [`PortRequest`], and gets one byte and, if it is
 //! [`CONNECTED`], a connection that has just begun: whether the server accepts it shows on the connection itself.
 
 use std::{

@@ -3,7 +3,8 @@
 
 use std::{
     ffi::CString,
-    fs, io,
+    fs::{self, File},
+    io,
     os::unix::fs::{PermissionsExt as _, chown, symlink},
     path::{Path, PathBuf},
 };
@@ -58,6 +59,13 @@ impl WritablePaths {
     }
 }
 
+/// The upper folders of the overlays, which have only the files that the program writes.
+#[derive(Default)]
+pub(super) struct LayerChanges {
+    pub(super) image: Option<File>,
+    pub(super) package: Option<File>,
+}
+
 /// Mounts an empty layer, and makes it the working directory.
 pub(super) fn mount_layer(bytes: u64) -> io::Result<()> {
     let size = CString::new(format!("size={bytes}"))?;
@@ -66,24 +74,28 @@ pub(super) fn mount_layer(bytes: u64) -> io::Result<()> {
 }
 
 /// Mounts the layer of a sandbox without an image. Programs cannot reach its root folder.
-pub(super) fn mount_for_package(package: &WritablePackage, host_user: Option<u32>) -> io::Result<()> {
+pub(super) fn mount_for_package(package: &WritablePackage, host_user: Option<u32>) -> io::Result<LayerChanges> {
     // Bubblewrap may have created a second user namespace, whose capabilities do not apply to the current mounts.
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount_layer(package.writable_bytes)?;
-    let mounted = mount_package(&package.paths, host_user);
+    let mounted = mount_package(&package.paths, host_user).map(|package| LayerChanges { image: None, package });
 
     std::env::set_current_dir("/")?;
     unmount(LAYER_PATH, UnmountFlags::DETACH)?;
     mounted
 }
 
-/// Makes these paths of the package writable. The working directory is the layer.
-pub(super) fn mount_package(writable: &WritablePaths, host_user: Option<u32>) -> io::Result<()> {
-    let paths = match writable {
-        WritablePaths::All => return mount_overlay(TASK_ROOT, "package", TASK_ROOT, host_user),
-        WritablePaths::Listed(paths) if paths.is_empty() => return Ok(()),
-        WritablePaths::Listed(paths) => paths,
-    };
+/// Makes these paths of the package writable. The working directory is the layer. Returns the folder with the changes.
+pub(super) fn mount_package(writable: &WritablePaths, host_user: Option<u32>) -> io::Result<Option<File>> {
+    match writable {
+        WritablePaths::All => mount_overlay(TASK_ROOT, "package", TASK_ROOT, host_user)?,
+        WritablePaths::Listed(paths) if paths.is_empty() => return Ok(None),
+        WritablePaths::Listed(paths) => mount_paths(paths, host_user)?,
+    }
+    File::open("package").map(Some)
+}
+
+fn mount_paths(paths: &[WritablePath], host_user: Option<u32>) -> io::Result<()> {
     mount_overlay(TASK_ROOT, "package", WRITABLE_PACKAGE_PATH, host_user)?;
     // This overlay only gets the mount points and links that lead to the first one.
     mount_overlay(TASK_ROOT, "view", TASK_ROOT, host_user)?;

@@ -1,4 +1,4 @@
-//! Finds the files of embedded databases below a folder, by their names and by SQLite's header.
+//! Finds files below a folder: all of them, or those of embedded databases, by their names and by SQLite's header.
 
 use std::{
     ffi::{CStr, OsStr},
@@ -35,19 +35,28 @@ const FLAGS: OFlags = OFlags::RDONLY.union(OFlags::NOFOLLOW).union(OFlags::NONBL
 /// The databases below `folder`, with paths that start with `shown_as`. It follows no link, and enters no other file
 /// system. Blocks.
 pub(super) fn find(folder: BorrowedFd<'_>, shown_as: &Path, is_skipped: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
-    let mut search = DatabaseSearch { is_skipped, found: Vec::new(), entries: 0 };
-    search.read_folder(folder, c".", shown_as, 0);
-    search.found.sort();
-    search.found
+    FileSearch { is_wanted: is_database, is_skipped, found: Vec::new(), entries: 0 }.run(folder, shown_as)
 }
 
-struct DatabaseSearch<'a> {
+/// The same for all regular files.
+pub(super) fn find_all(folder: BorrowedFd<'_>, shown_as: &Path, is_skipped: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
+    FileSearch { is_wanted: |_, _| true, is_skipped, found: Vec::new(), entries: 0 }.run(folder, shown_as)
+}
+
+struct FileSearch<'a> {
+    is_wanted: fn(BorrowedFd<'_>, &CStr) -> bool,
     is_skipped: &'a dyn Fn(&Path) -> bool,
     found: Vec<PathBuf>,
     entries: usize,
 }
 
-impl DatabaseSearch<'_> {
+impl FileSearch<'_> {
+    fn run(mut self, folder: BorrowedFd<'_>, shown_as: &Path) -> Vec<PathBuf> {
+        self.read_folder(folder, c".", shown_as, 0);
+        self.found.sort();
+        self.found
+    }
+
     fn read_folder(&mut self, parent: BorrowedFd<'_>, name: &CStr, path: &Path, depth: usize) {
         let Ok(folder) = openat(parent, name, FLAGS | OFlags::DIRECTORY, Mode::empty()) else { return };
         let [outer_device, device] = [parent, folder.as_fd()].map(|it| fstat(it).ok().map(|status| status.st_dev));
@@ -63,7 +72,7 @@ impl DatabaseSearch<'_> {
             match entry.file_type() {
                 _ if (self.is_skipped)(&path) => {}
                 FileType::Directory if depth < MAX_DEPTH => self.read_folder(folder.as_fd(), name, &path, depth + 1),
-                FileType::RegularFile if is_database(folder.as_fd(), name) => self.found.push(path),
+                FileType::RegularFile if (self.is_wanted)(folder.as_fd(), name) => self.found.push(path),
                 _ => {}
             }
         }

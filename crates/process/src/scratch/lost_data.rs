@@ -1,6 +1,7 @@
 //! Refuses a version that has data where it would vanish: databases and volumes that `scratch` does not cover.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     os::fd::AsFd as _,
     path::{Path, PathBuf},
@@ -56,14 +57,37 @@ pub(crate) fn check_deployed(spec: &FunctionSpec, files: &VersionFiles) -> Resul
 /// What would be lost, and the line that allows it.
 pub(crate) fn check_started(template: &ProcessTemplate, program: &ProgramHandle) -> Result<(), String> {
     let Some(check) = DataCheck::new(&template.spec, &template.files) else { return Ok(()) };
-    let mut found = Vec::new();
+    check.refuse("its start writes a database", &check.find_written(template, program), None)
+}
+
+/// Checks the files that a one-off command has written. Returns a warning about those that may vanish, but of which
+/// the user may expect that the function sees them. Blocks.
+///
+/// # Errors
+/// What is lost, and the line that allows it.
+pub(crate) fn check_command(template: &ProcessTemplate, program: &ProgramHandle) -> Result<Option<String>, String> {
+    if let Some(check) = DataCheck::new(&template.spec, &template.files) {
+        check.refuse("the command wrote a database", &check.find_written(template, program), None)?;
+    }
+
+    let is_cache = |path: &Path| is_of_tools(path) || path.ends_with("__pycache__");
+    let mut written = BTreeSet::new();
     for folder in program.written_folders() {
-        found.extend(database_files::find(folder.file.as_fd(), Path::new(folder.path), &|_| false));
+        let (file, path) = (folder.file.as_fd(), Path::new(folder.path));
+        written.extend(database_files::find(file, path, &is_cache));
+        written.extend(database_files::find_all(file, path, &|path| is_cache(path) || is_disposable(path)));
     }
-    if matches!(template.sandbox, Sandbox::Unconfined) {
-        found.extend(check.find_in_package());
+    let mut finding = "what the command wrote has vanished with it, and the function's processes do not see it";
+    let unconfined = template.files.package.as_ref().filter(|_| matches!(template.sandbox, Sandbox::Unconfined));
+    if let Some(root) = unconfined.and_then(|package| File::open(package.root()).ok()) {
+        written.extend(database_files::find(root.as_fd(), Path::new(""), &is_cache));
+        finding = "changes to these databases exist only on this node, and may vanish at any time";
     }
-    check.refuse("its start writes a database", &found, None)
+
+    let names: Vec<_> = written.iter().take(MAX_NAMES).map(|path| format!("{path:?}")).collect();
+    let more = if written.len() > MAX_NAMES { " and more" } else { "" };
+    let advice = "Keep data in a database server or a store, and create files with `build`";
+    Ok((!names.is_empty()).then(|| format!("{finding}: {}{more}. {advice}", names.join(", "))))
 }
 
 fn is_disposable(volume: &Path) -> bool {
@@ -97,6 +121,18 @@ impl<'a> DataCheck<'a> {
     /// Programs for Lambda expect its read-only package, so their databases are lookup tables.
     const fn may_write_databases(&self) -> bool {
         self.spec.process.http || self.spec.process.container
+    }
+
+    /// The databases that a process has written, except in the writable part of its package.
+    fn find_written(&self, template: &ProcessTemplate, program: &ProgramHandle) -> Vec<PathBuf> {
+        let mut found = Vec::new();
+        for folder in program.written_folders().iter().filter(|folder| folder.path != TASK_ROOT) {
+            found.extend(database_files::find(folder.file.as_fd(), Path::new(folder.path), &|_| false));
+        }
+        if matches!(template.sandbox, Sandbox::Unconfined) {
+            found.extend(self.find_in_package());
+        }
+        found
     }
 
     /// The databases in the read-only part of the package, with relative paths.
