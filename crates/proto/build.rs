@@ -31,6 +31,7 @@ const INTERNAL: &[&str] = &[
     "onrush/internal/v1/channels.proto",
     "onrush/internal/v1/purges.proto",
     "onrush/internal/v1/sql.proto",
+    "onrush/internal/v1/commands.proto",
 ];
 
 /// Messages with secrets. `src/redacted.rs` implements `Debug` for them.

@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 use crate::{
     AuditLog, BackupSource, Config,
     access::AnonymousRequests,
-    operations::{ArchivedImages, ReportCache, UploadReceipts},
+    operations::{ArchivedImages, CommandPeers, CommandSlots, ReportCache, UploadReceipts},
 };
 
 /// The components of the node that the API uses.
@@ -49,6 +49,8 @@ pub struct ApiDependencies {
     pub reports: Arc<dyn ReportSource>,
     /// The runtimes of this node, which inspect and compile code during a deploy.
     pub runtimes: Vec<Arc<dyn Runtime>>,
+    /// Runs one-off commands on other nodes; with none, all run on this one.
+    pub command_peers: Option<Arc<dyn CommandPeers>>,
     /// Executes calls.
     pub invoke: Arc<dyn Invoke>,
     /// Accepts asynchronous calls.
@@ -130,6 +132,10 @@ pub struct Api {
     pub(crate) publications: Arc<Semaphore>,
     /// Apart from the others, because a purge waits for nodes that hang.
     pub(crate) purges: Arc<Semaphore>,
+    /// The one-off commands that clients have started through this node, including those that wait.
+    pub(crate) admitted_commands: CommandSlots,
+    /// The one-off commands whose processes are on this node.
+    pub(crate) running_commands: CommandSlots,
     pub(crate) log_readers: Arc<Semaphore>,
     pub(crate) stats_readers: Arc<Semaphore>,
     pub(crate) reports: ReportCache,
@@ -151,6 +157,8 @@ impl Api {
             object_uploads: Arc::new(Semaphore::new(config.max_store_writes)),
             publications: Arc::new(Semaphore::new(config.max_store_writes)),
             purges: Arc::new(Semaphore::new(config.max_store_writes)),
+            admitted_commands: CommandSlots::default(),
+            running_commands: CommandSlots::default(),
             log_readers: Arc::new(Semaphore::new(config.max_log_readers)),
             stats_readers: Arc::new(Semaphore::new(config.max_stats_readers)),
             reports: ReportCache::new(Arc::clone(&parts.reports)),

@@ -176,6 +176,24 @@ impl Api {
         })
     }
 
+    /// Runs a part of the current change between two records of its own.
+    pub(crate) async fn record_part<T>(
+        &self,
+        change: AuditedChange,
+        work: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        let whole = AuditContext::current();
+        let details = Mutex::new(AuditDetails { change: Some(change), ..whole.details().clone() });
+        let context = AuditContext { from: whole.from, request_line: whole.request_line.clone(), details };
+        let id = RequestId::new().to_string();
+        self.write_record(&context, Some(&id), BEGUN).await.or_else(|error| self.check_unlogged_allowed(&error))?;
+
+        let outcome = work.await;
+        let name = outcome.as_ref().map_or_else(|error| error.code.name(), |_| DONE);
+        drop(self.write_record(&context, Some(&id), name).await);
+        outcome
+    }
+
     /// Records an operation that changes nothing but must not go unlogged, before it begins.
     pub(crate) async fn record_before(&self) -> Result<(), ApiError> {
         let context = AuditContext::current();

@@ -14,6 +14,7 @@ mod call;
 mod channels;
 mod cluster;
 mod code_access; // the code of other namespaces needs an upload
+mod commands; // one-off commands in the sandbox of a program
 mod databases;
 mod day;
 mod deploy;
@@ -48,6 +49,7 @@ pub(crate) use self::{
     call::CallOrigin,
     cluster::ClusterReport,
     code_access::UploadReceipts,
+    commands::{COMMAND_TIMEOUT, CommandSlots, KEEP_ALIVE_INTERVAL},
     databases::MigrationNames,
     deploy::{STEP_BUFFER, Step},
     images::ArchivedImages,
@@ -62,7 +64,8 @@ pub use self::{
     artifact::AnnouncedArtifact,
     backup::{BackupOptions, BackupSource, BackupStream},
     call::{CallReply, CallRequest, ResolvedVersion},
-    deploy::{DeployRequest, Deployed, NotReady, Progress, WARNING_STEP},
+    commands::{CommandJob, CommandPeers},
+    deploy::{BEFORE_RELEASE_STEP, DeployRequest, Deployed, NotReady, Progress, WARNING_STEP},
     logs::DEFAULT_TAIL,
     releases::{AliasName, AliasRequest, PublishRequest, Published, SetAliasOutcome},
     secrets::{SecretRequest, SecretWithUsers},
@@ -185,7 +188,7 @@ impl Api {
         self: &Arc<Self>,
         permit: OwnedSemaphorePermit,
         work: BoxFuture<'static, Result<T, ApiError>>,
-    ) -> impl Future<Output = Result<T, ApiError>> {
+    ) -> impl Future<Output = Result<T, ApiError>> + use<T> {
         let task = self.tasks.spawn(self.run_recorded(as_platform(async move {
             let outcome = work.await;
             drop(permit);

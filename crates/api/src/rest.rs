@@ -8,6 +8,7 @@ mod cache;
 pub(crate) mod calls;
 pub(crate) mod channels;
 mod cluster;
+mod commands;
 mod databases;
 pub(crate) mod endpoint;
 mod functions;
@@ -46,6 +47,7 @@ pub(crate) fn endpoint_groups() -> Vec<EndpointGroup> {
         group("aliases", "Releases and aliases", aliases::endpoints()),
         group("apps", "Applications, and the hosts and streams of namespaces", apps::endpoints()),
         group("calls", "Synchronous calls", calls::endpoints()),
+        group("commands", "One-off commands in the sandbox of a program", commands::endpoints()),
         group("async-calls", "Asynchronous calls, queues and dead letters", async_calls::endpoints()),
         group("routes", "Routes and filters", routes::endpoints()),
         group("cache", "Cached responses", cache::endpoints()),

@@ -332,6 +332,7 @@ impl Bench {
             control: Arc::clone(&control) as _,
             reports: Arc::clone(&reports) as _,
             runtimes: vec![Arc::clone(&runtime) as _],
+            command_peers: None,
             invoke: Arc::clone(&headers) as _,
             calls: Arc::clone(&calls),
             workflows: Arc::clone(&workflows),

@@ -3,6 +3,7 @@
 mod alias;
 mod app;
 mod async_call;
+mod command;
 mod database;
 mod enums; // the values of states and kinds, for the schemas
 mod route;
@@ -25,6 +26,7 @@ pub use self::{
         AsyncCallPageView, AsyncCallView, BacklogView, DeadLettersView, FailedAttemptView, HeldWorkView,
         KeyBacklogView, StoredRequestView,
     },
+    command::{CommandEventView, CommandView, TerminalView},
     database::{DatabaseView, MigratedView, MigrationsView},
     route::{FilterView, ParameterView, RouteSetView, RouteView},
     secret::{SecretSetView, SecretView},

@@ -20,6 +20,7 @@ mod object;
 mod read_only;
 mod release;
 mod route;
+mod run;
 mod script_shorthand;
 mod secret;
 mod tips;
@@ -60,6 +61,7 @@ pub(crate) use self::{
     object::{ObjectCommand, ObjectDeleteArgs, ObjectGetArgs, ObjectListArgs, ObjectPutArgs, ObjectSignArgs},
     release::{AliasCommand, AliasListArgs, AliasRemoveArgs, AliasSetArgs, PublishArgs, RollbackArgs},
     route::{FilterCommand, RouteCommand, RouteSetArgs},
+    run::RunArgs,
     secret::{SecretCommand, SecretImportArgs, SecretSetArgs, SecretText},
     tips::parse_command_line,
     token::{TokenCommand, TokenCreateArgs, TokenResetArgs},
@@ -195,6 +197,8 @@ pub(crate) enum CliCommand {
     Up(UpArgs),
     /// Deploy functions
     Deploy(Box<DeployArgs>),
+    /// Run one command in the sandbox of a program, with its secrets
+    Run(RunArgs),
     /// Call a function
     Invoke(InvokeArgs),
     /// Print the reply of an asynchronous call
@@ -380,6 +384,7 @@ impl Cli {
     pub(crate) fn function(&self) -> Option<&str> {
         match &self.command {
             CliCommand::Invoke(args) => Some(&args.name),
+            CliCommand::Run(args) => Some(&args.name),
             CliCommand::Describe(args) => Some(&args.name),
             CliCommand::Remove(args) => Some(&args.name),
             CliCommand::Logs(args) if args.names.len() == 1 => Some(&args.names[0]),
@@ -398,6 +403,7 @@ impl Cli {
             CliCommand::Audit(args) => Some(&args.client),
             CliCommand::Doctor(args) => Some(&args.client),
             CliCommand::Deploy(args) => Some(&args.client),
+            CliCommand::Run(args) => Some(&args.client),
             CliCommand::List(args) => Some(&args.client),
             CliCommand::Describe(args) => Some(&args.client),
             CliCommand::Remove(args) => Some(&args.client),

@@ -32,6 +32,7 @@ mod recover;
 mod releases;
 mod restore;
 mod routes;
+mod run;
 mod secret;
 mod serve;
 mod settings;
@@ -110,6 +111,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<(), CliError
         CliCommand::Up(args) if args.watch => run_client(watch::run(&context, &args)),
         CliCommand::Up(args) => run_client(deploy::up(&context, &args)),
         CliCommand::Deploy(args) => run_client(deploy::run(&context, &args)),
+        CliCommand::Run(args) => run_client(run::run(&context, &args)),
         CliCommand::Invoke(args) => run_client(invoke::run(&context, args)),
         CliCommand::Result(args) => run_client(async_calls::result(&context, &args)),
         CliCommand::Queue(command) => run_client(async_calls::queue(&context, &command)),

@@ -80,7 +80,12 @@ impl ProgressReporter {
 
     /// Prints a warning above the progress bar, also with `-o json`.
     pub(crate) fn warn(&self, text: impl std::fmt::Display) {
-        let print = || output::print_note(format_args!("warning: {text}"));
+        self.print(format_args!("warning: {text}"));
+    }
+
+    /// The same for any line that stays.
+    pub(crate) fn print(&self, text: impl std::fmt::Display) {
+        let print = || output::print_note(text);
         match self {
             Self::Bar(bar) => bar.suspend(print),
             Self::Lines(_) | Self::Silent => print(),

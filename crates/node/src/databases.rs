@@ -12,7 +12,7 @@ use onrush_types::{ClusterView, DatabaseName, DatabaseSpec, NodeId, SecretName, 
 use tokio::sync::watch;
 
 use self::peers::RemotePools;
-pub(crate) use self::peers::pools_service;
+pub(crate) use self::peers::{decode_database, encode_database, pools_service};
 use crate::{
     context::NodeContext,
     node_base::NodeBase,

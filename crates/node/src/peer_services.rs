@@ -1,5 +1,7 @@
 //! The gRPC services that a member offers to the other nodes.
 
+mod commands; // one-off commands, in both directions
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,6 +22,8 @@ use onrush_runtime::{CodePeers, Runtime};
 use onrush_trust::CodeSeal;
 use tonic::service::Routes;
 
+pub(crate) use self::commands::RemoteCommands;
+use self::commands::commands_service;
 use crate::{
     compiled_code::{LocalCode, PeerCode},
     components::load_source,
@@ -60,6 +64,7 @@ pub(crate) fn serve_peers(
         .add_service(WorkerService::new(picture_host.clone(), load_source(worker), cluster, me).into_server())
         .add_service(ChannelOwnerService::server(node.data.channels.owner().clone(), cluster, me))
         .add_service(pools_service(node.data.databases.clone(), cluster, me))
+        .add_service(commands_service(node.api.clone(), cluster, me))
         .add_service(PurgesService::server(answer_purges, cluster, me))
         .add_service(ControlService::server(local_control.clone(), cluster, me))
         .add_service(StoresService::server(node.data.group_host.clone(), cluster, me));

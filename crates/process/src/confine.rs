@@ -41,8 +41,8 @@ use std::{
 use onrush_types::{IsolationLayer, ProcessSpec};
 use tokio::sync::OnceCell;
 
-use self::{bubblewrap::BubblewrapOptions, cgroups::ProgramCgroups, probe::HostSupport};
 pub(crate) use self::command_streams::{CommandStreams, NodeStreams};
+use self::{bubblewrap::BubblewrapOptions, cgroups::ProgramCgroups, probe::HostSupport};
 pub use self::{
     config::Config,
     egress_addresses::EgressDestination,

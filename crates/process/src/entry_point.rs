@@ -94,7 +94,9 @@ impl EntryPoint {
         let has_shell = files.image.as_ref().is_none_or(|image| image.has_shell);
         self.words = match line {
             CommandLine::Run(words) => words.iter().map(OsString::from).collect(),
-            CommandLine::BeforeRelease(text) if has_shell => ["/bin/sh", "-c", &with_exec(text)].map(OsString::from).into(),
+            CommandLine::BeforeRelease(text) if has_shell => {
+                ["/bin/sh", "-c", &with_exec(text)].map(OsString::from).into()
+            }
             CommandLine::BeforeRelease(text) if text.trim().contains(SHELL_SIGNS) => {
                 let why = "the image has no /bin/sh, so the command can be only a program and plain arguments";
                 return Err(PrepareError::Unfit(why.to_owned()));

@@ -9,7 +9,10 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_egress::HostConnector;
-use onrush_runtime::{Artifact, CommandIo, CommandResult, CommandSpec, GuestLog, Inspection, PrepareError, Prepared, PythonPlatform, Runtime};
+use onrush_runtime::{
+    Artifact, CommandIo, CommandResult, CommandSpec, GuestLog, Inspection, PrepareError, Prepared, PythonPlatform,
+    Runtime,
+};
 use onrush_seams::WallClock;
 use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;

@@ -11,8 +11,10 @@ pub mod fake;
 mod line_writer; // a function's output, line by line
 
 pub use self::{
-    command::{CommandError, CommandEvent, CommandHandle, CommandIo, CommandLine, CommandResult, CommandSpec, Terminal},
     code_parts::CodePart,
+    command::{
+        CommandError, CommandEvent, CommandHandle, CommandIo, CommandLine, CommandResult, CommandSpec, Terminal,
+    },
     contract::{
         Artifact, CallPriority, CodePeers, CompiledFile, GuestLog, Inspection, Permit, PrepareError, Prepared,
         ProcessUsage, PythonPlatform, Runtime, Usage,

@@ -89,6 +89,8 @@ operations! {
     ReadLogs => InNamespace(Logs),
     /// Deploy, publish, roll back and remove functions; change their aliases; make and roll back releases.
     ChangeFunction => InNamespace(Deploy),
+    /// Run a command in the sandbox of a function, with its secrets.
+    RunCommand => InNamespace(Deploy),
     /// Upload code; download the code of functions.
     TransferCode => InNamespace(Deploy),
     /// Remove a route.

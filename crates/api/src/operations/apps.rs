@@ -26,7 +26,7 @@ use self::{
 use super::{
     DeployRequest, Deployed, Progress, SetRouteOutcome,
     databases::add_applied,
-    deploy::{apply_file_rules, reuse_asset_parts, reuse_code_parts},
+    deploy::{apply_file_rules, needs_before_release, reuse_asset_parts, reuse_code_parts},
 };
 use crate::{
     Api, ApiError, Operation,
@@ -282,7 +282,9 @@ impl Api {
         request: RequestId,
         progress: Progress,
     ) -> Result<Released, ApiError> {
-        self.prepare_functions(&mut plan, request, &progress).await?;
+        let seen = self.catalog(false).await?;
+        let with_commands = self.prepare_functions(&mut plan, request, &progress).await?;
+        let commands = Box::pin(self.reserve_commands(&seen, with_commands, &progress)).await?;
         let preview = self.preview_plan(self.catalog(false).await?, &plan, request)?;
         let bindings = &plan.content.bindings;
         if !bindings.triggers.is_empty() {
@@ -293,6 +295,9 @@ impl Api {
         }
 
         let applied = Box::pin(self.apply_migrations(&preview.before, &plan, &migrations, &progress)).await?;
+        let databases = self.define_for_trials(&preview.before, &plan)?;
+        let ran = Box::pin(self.run_before_release(&commands, &databases, &progress)).await;
+        ran.map_err(|error| add_applied(error, &applied))?;
 
         // Ctrl-C, or a cancelled CI job, must not go live.
         if progress.is_abandoned() {
@@ -300,6 +305,7 @@ impl Api {
         }
         progress.report("committing", "");
         let committed = self.commit(request, Command::ApplyRelease(Box::new(plan.clone()))).await;
+        drop(commands);
         let (revision, _) = committed.map_err(|error| add_applied(error, &applied))?;
         warn_of_effects(&preview.before, &preview.after, &plan, &progress);
         progress.report("preparing", "on all nodes; the previous versions serve until then");
@@ -320,14 +326,15 @@ impl Api {
     }
 
     /// Compiles or starts each function that changes, and copies all code to a majority. Goes on after a failure, so
-    /// that the refusal has them all.
+    /// that the refusal has them all. Returns the versions that can start only after their `before-release`.
     async fn prepare_functions(
         &self,
         plan: &mut ReleasePlan,
         request: RequestId,
         progress: &Progress,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Vec<DeployRequest>, ApiError> {
         let catalog = self.catalog(false).await?;
+        let mut with_commands = Vec::new();
         let _databases = self.define_for_trials(&catalog, plan)?;
         let mut problems = Vec::new();
         let mut base_images = std::collections::HashMap::new();
@@ -341,7 +348,9 @@ impl Api {
                     self.add_base_image_of_release(&mut deploy, &mut base_images, &progress).await?;
                     apply_file_rules(&catalog, &deploy.name, &mut deploy.spec);
                 }
-                if catalog.functions.get(&deploy.name).is_none_or(|known| known.latest.spec != deploy.spec) {
+                if plan.origin.restores.is_none() && needs_before_release(&catalog, &deploy) {
+                    with_commands.push(deploy.clone());
+                } else if catalog.functions.get(&deploy.name).is_none_or(|known| known.latest.spec != deploy.spec) {
                     self.prepare(&deploy, &progress).await?;
                 }
                 self.secure_code(&deploy, &progress).await
@@ -350,7 +359,7 @@ impl Api {
             problems.extend(outcome.err().map(|error| about_function(&deploy.name, &error)));
             *spec = deploy.spec;
         }
-        if problems.is_empty() { Ok(()) } else { Err(join_problems(&problems)) }
+        if problems.is_empty() { Ok(with_commands) } else { Err(join_problems(&problems)) }
     }
 
     /// Deletes a definition that a workflow of a release shadows, which would otherwise come back after its removal.

@@ -3,11 +3,12 @@
 //! 1. Check the spec.
 //! 2. Read a fresh catalog, which needs a quorum.
 //! 3. Fetch the artifact, inspect it and compile it on this node.
-//! 4. Copy the artifact to a majority of the voters.
+//! 4. Copy the artifact to a majority of the voters. With `before-release`, this and the command precede step 3.
 //! 5. Commit. After a refusal before this, the artifact store removes the copies.
 //! 6. Wait until the live nodes can run the version.
 
 mod asset_parts; // the parts of a large site
+mod before_release; // the command of a new version
 mod code_parts; // the parts of a large package or bundle
 mod file_rules; // which programs get a read-only package
 
@@ -25,7 +26,12 @@ use onrush_types::{
 };
 use tokio::{sync::mpsc, time::timeout};
 
-pub(super) use self::{asset_parts::reuse_asset_parts, code_parts::reuse_code_parts, file_rules::apply_file_rules};
+pub use self::before_release::BEFORE_RELEASE_STEP;
+use self::before_release::PendingCommands;
+pub(super) use self::{
+    asset_parts::reuse_asset_parts, before_release::needs_before_release, code_parts::reuse_code_parts,
+    file_rules::apply_file_rules,
+};
 use super::apps::check_rollback;
 use crate::{
     Api, ApiError, Operation,
@@ -135,6 +141,7 @@ impl Api {
         self.fill_in_size(&mut deploy.spec).await?;
         check_spec(&deploy)?;
         let known = self.catalog(false).await?;
+        let mut commands = PendingCommands::default();
         if !known.requests.contains_key(&deploy.request) {
             // Without a quorum the commit would fail. This read fails before anything is compiled and copied.
             let catalog = self.catalog(true).await?;
@@ -145,12 +152,22 @@ impl Api {
             }
             self.add_base_image(&mut deploy, &progress).await?;
             apply_file_rules(&catalog, &deploy.name, &mut deploy.spec);
-            self.prepare(&deploy, &progress).await?;
+            let is_retained = |function: &Arc<Function>| function.versions.values().any(|it| it.spec == deploy.spec);
+            let is_rollback = deploy.expected.is_some() && catalog.functions.get(&deploy.name).is_some_and(is_retained);
+            let has_command = !is_rollback && needs_before_release(&catalog, &deploy);
+            if !has_command {
+                self.prepare(&deploy, &progress).await?;
+            }
             self.secure_code(&deploy, &progress).await?;
+            if has_command {
+                commands = Box::pin(self.reserve_commands(&catalog, vec![deploy.clone()], &progress)).await?;
+                Box::pin(self.run_before_release(&commands, &[], &progress)).await?;
+            }
         }
         progress.report("committing", "");
         let command = Command::PutFunction { name: deploy.name.clone(), spec: deploy.spec, expected: deploy.expected };
         let (revision, outcome) = self.commit(deploy.request, command).await?;
+        drop(commands);
         let Outcome::FunctionPut { changed, .. } = outcome else {
             let why = format!("request id {} was used for another change already", deploy.request);
             return Err(ApiError::new(Code::Conflict, why));
@@ -338,7 +355,7 @@ impl Api {
         Ok(())
     }
 
-    fn took_too_long(&self) -> ApiError {
+    pub(super) fn took_too_long(&self) -> ApiError {
         let limit = self.config.prepare_timeout;
         let why = format!("fetching the code took longer than {limit:?} ([tune.api] prepare-timeout); try again");
         ApiError::new(Code::DeadlineExceeded, why)

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// How long a client may take to send a document.
-const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Extracts the query string. Errors are [`ApiError`]s, unlike those of axum's extractor.
 pub struct QueryParams<T>(pub T);

@@ -7,7 +7,7 @@ use clap::Command;
 /// Headings, and their commands.
 pub(super) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Develop", &["dev", "serve", "new", "init", "build"]),
-    ("Deploy", &["up", "deploy", "list", "describe", "remove", "publish", "alias", "rollback", "down", "app"]),
+    ("Deploy", &["up", "deploy", "run", "list", "describe", "remove", "publish", "alias", "rollback", "down", "app"]),
     ("Call", &["invoke", "result", "queue", "dlq", "schedule", "trigger", "stream", "workflow", "channel"]),
     ("Route requests", &["route", "filter", "cache", "host"]),
     ("Store data", &["secret", "kv", "object", "db"]),

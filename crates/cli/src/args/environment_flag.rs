@@ -11,6 +11,10 @@ pub(super) fn expand_variables(arguments: Vec<OsString>) -> Vec<OsString> {
     let mut rest = arguments.into_iter().peekable();
     while let Some(argument) = rest.next() {
         let text = argument.to_str().unwrap_or_default();
+        if text == "--" {
+            // The rest is the command of `onrush run`.
+            return expanded.into_iter().chain([argument]).chain(rest).collect();
+        }
         takes_variables |= matches!(text, "deploy" | "serve");
         let is_pair_next = rest.peek().is_some_and(|value| value.as_encoded_bytes().contains(&b'='));
         match text.strip_prefix("--env=") {
@@ -51,6 +55,8 @@ mod tests {
             let CliCommand::Deploy(args) = cli.command else { panic!("{line}") };
             assert_eq!(args.settings.to_settings().environment.into_values().collect::<Vec<_>>(), ["1", "x=y"]);
         }
+        let CliCommand::Run(args) = parse("onrush run a -- prisma deploy --env A=1").unwrap().command else { panic!() };
+        assert_eq!(args.words, ["prisma", "deploy", "--env", "A=1"]);
         assert!(parse("onrush secret import .env --env staging").is_ok());
         for line in ["onrush up --env A=1", "onrush up --env="] {
             assert!(parse(line).unwrap_err().to_string().contains("name of an environment"), "{line}");

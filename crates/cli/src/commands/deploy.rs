@@ -17,7 +17,7 @@ mod worker_secrets; // secrets that a Worker reads, and does not list
 use std::path::{Path, PathBuf};
 
 use onrush_api::{
-    operations::WARNING_STEP,
+    operations::{BEFORE_RELEASE_STEP, WARNING_STEP},
     spec_to_wire,
     views::{DeployedView, NotReadyView, RouteSetView},
 };
@@ -156,7 +156,12 @@ pub(super) async fn deploy_manifest(
         };
         let name = function_name(context, label)?;
         let assets = function.assets.as_ref().map(|assets| assets.below(directory));
-        functions.push(FunctionToDeploy::read(context, name, source, assets, function.settings(), &mut sources).await?);
+        let mut settings = function.settings();
+        // The version lacks the command, so the next `up` is a change, and runs it.
+        if flags.is_watching && settings.before_release.take().is_some() {
+            output::print_note(format_args!("note: {name}: --watch does not run before-release; `onrush up` does"));
+        }
+        functions.push(FunctionToDeploy::read(context, name, source, assets, settings, &mut sources).await?);
     }
     functions.iter().try_for_each(|function| function.check_pages(&manifest.routes))?;
     functions.iter().for_each(|function| warn_of_script(function, Some(manifest)));
@@ -299,6 +304,9 @@ async fn deploy(
 fn show_step(progress: &ProgressReporter, subject: impl std::fmt::Display, step: &str, detail: &str) {
     if step == WARNING_STEP {
         return progress.warn(format_args!("{subject}: {detail}"));
+    }
+    if step == BEFORE_RELEASE_STEP {
+        return progress.print(format_args!("{subject}: {step}: {detail}"));
     }
     let detail = if detail.is_empty() { String::new() } else { format!(" ({detail})") };
     progress.start_step(format!("{subject}: {step}{detail}"));

@@ -126,7 +126,7 @@ const fn invalid(field: &'static str) -> FormatError {
     FormatError::Field { what: "request", field }
 }
 
-fn encode_database(Database { name, spec }: &Database) -> wire::SqlDatabase {
+pub(crate) fn encode_database(Database { name, spec }: &Database) -> wire::SqlDatabase {
     wire::SqlDatabase {
         namespace: name.namespace.to_string(),
         name: name.name.to_string(),
@@ -135,7 +135,7 @@ fn encode_database(Database { name, spec }: &Database) -> wire::SqlDatabase {
     }
 }
 
-fn decode_database(message: Option<&wire::SqlDatabase>) -> Result<Database, FormatError> {
+pub(crate) fn decode_database(message: Option<&wire::SqlDatabase>) -> Result<Database, FormatError> {
     let database = message.and_then(|message| {
         let name = DatabaseName::new(message.namespace.parse().ok()?, message.name.parse().ok()?);
         let spec = DatabaseSpec { secret: message.secret.parse().ok()?, connections: message.connections };

@@ -24,7 +24,11 @@ use super::{
 
 /// Mounts the image with a writable layer in memory, and enters it. `host_user` owns the files on a node that runs as
 /// root.
-pub(super) fn enter(image: &ImageRequest, package: Option<&WritablePaths>, host_user: Option<u32>) -> io::Result<LayerChanges> {
+pub(super) fn enter(
+    image: &ImageRequest,
+    package: Option<&WritablePaths>,
+    host_user: Option<u32>,
+) -> io::Result<LayerChanges> {
     mount_layer(image.writable_bytes)?;
     create_folder("root", None)?;
     mount_overlay(IMAGE_PATH, "image", "root", host_user)?;

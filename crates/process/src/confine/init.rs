@@ -14,8 +14,8 @@ use std::{
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     net::{
-        AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg, SendAncillaryBuffer, SendAncillaryMessage, SendFlags, SocketFlags, SocketType, connect, sendmsg,
-        socket_with,
+        AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
+        SendFlags, SocketFlags, SocketType, connect, recvmsg, sendmsg, socket_with,
     },
     process::{
         Pid, PidfdFlags, Resource, Rlimit, Signal, WaitOptions, getpid, getrlimit, kill_process, pidfd_open,
@@ -128,7 +128,8 @@ fn read_request(control: &mut BufReader<UnixStream>) -> io::Result<(Vec<u8>, Opt
 
 /// Carries out the node's request. `result` is closed when the program runs.
 fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWriter>) -> Result<ExitCode, String> {
-    let (line, streams) = read_request(&mut control).map_err(|error| format!("cannot read the node's request: {error}"))?;
+    let (line, streams) =
+        read_request(&mut control).map_err(|error| format!("cannot read the node's request: {error}"))?;
     let request: InitRequest =
         serde_json::from_slice(&line).map_err(|error| format!("the node's request is invalid: {error}"))?;
     if request.version != VERSION {
@@ -190,7 +191,9 @@ fn mount_files(request: &InitRequest) -> Result<LayerChanges, String> {
         return entered.map_err(|error| format!("cannot mount its image: {error} (images need {needs})"));
     }
 
-    let Some(package) = request.package.as_ref().filter(|package| !package.paths.is_empty()) else { return Ok(LayerChanges::default()) };
+    let Some(package) = request.package.as_ref().filter(|package| !package.paths.is_empty()) else {
+        return Ok(LayerChanges::default());
+    };
     match writable_layer::mount_for_package(package, request.user) {
         Ok(changes) => return Ok(changes),
         Err(error) if package.paths.is_partial() => {

@@ -38,7 +38,11 @@ struct CommandProcess {
 }
 
 /// Runs the entry point of `template` to its end.
-pub(crate) async fn run_command(template: Arc<ProcessTemplate>, spec: &CommandSpec, io: &mut CommandIo) -> CommandResult {
+pub(crate) async fn run_command(
+    template: Arc<ProcessTemplate>,
+    spec: &CommandSpec,
+    io: &mut CommandIo,
+) -> CommandResult {
     let (streams, node_streams) = CommandStreams::open(spec.terminal.as_ref()).map_err(decline)?;
     let pipes = CommandPipes::new(node_streams, &template).map_err(decline)?;
     let mut process = CommandProcess::start(&template, spec, streams, io).await?;

@@ -41,6 +41,11 @@ pub(super) fn warn_of_rollback(catalog: &Catalog, app: &App, restored: &AppRelea
         progress.report(WARNING_STEP, why);
     }
 
+    let mut undone = app.releases.iter().filter(|it| it.number > restored.number).flat_map(|it| it.functions.values());
+    if undone.any(|version| version.spec.process.before_release.is_some()) {
+        progress.report(WARNING_STEP, "a rollback neither runs before-release nor undoes it");
+    }
+
     let of_functions = restored.functions.values().flat_map(|version| &version.spec.secrets).map(String::as_str);
     let used: BTreeSet<_> =
         of_functions.chain(restored.bindings.databases.values().map(|it| it.secret.as_str())).collect();

@@ -287,11 +287,12 @@ impl FunctionToDeploy {
         has_files.then(|| PackageListing { function: self.name.name.to_string(), files, dependencies, assets })
     }
 
-    /// An older node would drop the engine or the pictures, and deploy the rest.
+    /// An older node would drop these settings, and deploy the rest.
     async fn check_cluster_version(&self, client: &ApiClient) -> Result<(), CliError> {
         let key = match &self.spec {
             spec if !spec.engine.is_snapshot() => "engine = \"v8\"",
             spec if spec.pictures.is_some() => "`pictures`",
+            spec if spec.process.before_release.is_some() => "`before-release`",
             _ => return Ok(()),
         };
         let needed = Feature::SafeDefaults.since();

@@ -40,8 +40,8 @@ pub(crate) struct ReleaseFlags {
     is_dry_run: bool,
     prune: bool,
     pub(super) replace: bool,
-    /// A file that was just saved may be unfinished, so migrations are only named.
-    is_watching: bool,
+    /// A file that was just saved may be unfinished, so migrations are only named, and `before-release` is left out.
+    pub(super) is_watching: bool,
     /// `None` if anything may be replaced.
     baseline: Option<Baseline>,
 }
