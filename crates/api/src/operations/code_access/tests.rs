@@ -149,7 +149,7 @@ async fn the_parts_of_another_namespaces_code_need_their_upload_too() {
         let (status, body) = deploy(runtime).await;
         assert!(status == 404 && body.contains(&part.digest.to_string()), "{body}");
     }
-    let (_, missing) = blog.send("POST", "/v1/artifacts/missing", json!({ "artifacts": [part] }).to_string()).await;
+    let (_, missing) = blog.send("POST", "/v1/missing-artifacts", json!({ "artifacts": [part] }).to_string()).await;
     assert!(missing.contains(&part.digest.to_string()), "{missing}");
 
     // The next check refuses it, because this node runs only components.
