@@ -1,11 +1,27 @@
 // Onrush for functions in Node.js 18 or newer: keys, objects, SQL, calls, workflows, channels and purges at
 // `ONRUSH_STATE_URL`. This file has no dependencies; copy it into your project.
 
+import http from "node:http";
+
 const DEV_URL = "http://127.0.0.1:7070/v1";
 // A node waits at most this long for a result.
 const MAX_WAIT_MS = 60_000;
 // The ids of `bytea` and of its array in `pg_type`.
 const BYTEA_TYPES = [17, 1001];
+// Headers that describe another connection or message, if a caller passes those of its own request on.
+const TRANSPORT_HEADERS = new Set([
+  "accept-encoding",
+  "connection",
+  "content-length",
+  "expect",
+  "host",
+  "transfer-encoding",
+  "upgrade",
+]);
+
+// An idle connection is closed well before a node would close it, so that a request does not race with that.
+const agent = new http.Agent({ keepAlive: true, timeout: 30_000 });
+const decoder = new TextDecoder();
 
 /** @typedef {number | string} Duration Milliseconds, or text such as `30m`. */
 
@@ -63,12 +79,17 @@ const BYTEA_TYPES = [17, 1001];
 
 /** @typedef {Record<string, string | number | undefined>} Fields Parameters or headers. Undefined ones are left out. */
 
+/**
+ * A response that was read completely.
+ * @typedef {{status: number, headers: Pick<Headers, "get">, bytes: Uint8Array}} Reply
+ */
+
 /** The cluster refused a request, or a call failed without a response. */
 export class ApiError extends Error {
   name = "ApiError";
 
   /**
-   * @param {Response} response
+   * @param {Pick<Reply, "status" | "headers">} response
    * @param {{code: string, message: string} & Record<string, string | undefined>} document
    */
   constructor(response, document) {
@@ -131,7 +152,7 @@ export class Platform {
     if (!/^\/[!-~]*$/.test(path) || !new URL(root + path).href.startsWith(`${root}/`)) {
       throw new TypeError(`invalid path "${path}": expected a leading /, percent-encoding and no .., such as /a%20b`);
     }
-    return functionResponse(await send(method, root + path, { body, headers }));
+    return functionResponse(await fetchResponse(method, root + path, { body, headers }));
   }
 
   /**
@@ -142,16 +163,13 @@ export class Platform {
    */
   async invokeAsync(name, body, options = {}) {
     const query = { function: name, method: options.method, path: options.path };
-    const headers = {
-      ...options.headers,
-      ...defined({
-        "idempotency-key": options.idempotencyKey,
-        "x-onrush-delay": duration(options.delay),
-        "x-onrush-order-key": options.orderKey,
-        "x-onrush-key": options.key,
-        "x-callback-url": options.callbackUrl,
-      }),
-    };
+    const headers = withOptions(options.headers, {
+      "idempotency-key": options.idempotencyKey,
+      "x-onrush-delay": duration(options.delay),
+      "x-onrush-order-key": options.orderKey,
+      "x-onrush-key": options.key,
+      "x-callback-url": options.callbackUrl,
+    });
     return readId(await request("POST", `${this.#url}/calls`, { query, body, headers }));
   }
 
@@ -165,7 +183,7 @@ export class Platform {
     const deadline = performance.now() + waitMs;
     for (;;) {
       const wait = duration(Math.min(Math.max(deadline - performance.now(), 0), MAX_WAIT_MS));
-      const response = await send("GET", `${this.#url}/calls/${segment(id)}/result`, { query: { wait } });
+      const response = await fetchResponse("GET", `${this.#url}/calls/${segment(id)}/result`, { query: { wait } });
       // Not the status: a function can respond with 202 itself.
       const state = response.headers.get("x-onrush-call-state");
       if (state !== "waiting" && state !== "running") return functionResponse(response);
@@ -181,7 +199,7 @@ export class Platform {
    * @returns {Promise<AsyncCall>}
    */
   async status(id) {
-    return (await request("GET", `${this.#url}/calls/${segment(id)}`)).json();
+    return readJson(await request("GET", `${this.#url}/calls/${segment(id)}`));
   }
 
   /**
@@ -211,7 +229,7 @@ export class Platform {
    * @returns {Promise<WorkflowRun>}
    */
   async runStatus(id) {
-    return (await request("GET", `${this.#url}/runs/${segment(id)}`)).json();
+    return readJson(await request("GET", `${this.#url}/runs/${segment(id)}`));
   }
 
   /**
@@ -231,7 +249,7 @@ export class Platform {
    * @returns {Promise<{confirmed: string[], unconfirmed: string[]}>} Nodes. The unconfirmed ones catch up later.
    */
   async purge(selection) {
-    return (await request("POST", `${this.#url}/cache/purge`, { body: selection })).json();
+    return readJson(await request("POST", `${this.#url}/cache/purge`, { body: selection }));
   }
 
   /**
@@ -284,7 +302,7 @@ export class Database {
    * @param {unknown[]} [parameters]
    */
   async query(text, parameters) {
-    return decodeBytes(await (await request("POST", this.#url, { body: toStatement(text, parameters) })).json());
+    return decodeBytes(readJson(await request("POST", this.#url, { body: toStatement(text, parameters) })));
   }
 
   /**
@@ -300,7 +318,7 @@ export class Database {
       "neon-batch-read-only": readOnly?.toString(),
       "neon-batch-deferrable": deferrable?.toString(),
     };
-    const { results } = await (await request("POST", this.#url, { body: `{"queries":[${queries}]}`, headers })).json();
+    const { results } = readJson(await request("POST", this.#url, { body: `{"queries":[${queries}]}`, headers }));
     return results.map(decodeBytes);
   }
 }
@@ -386,7 +404,7 @@ export class Value {
   }
 
   text() {
-    return new TextDecoder().decode(this.data);
+    return decoder.decode(this.data);
   }
 
   json() {
@@ -410,8 +428,9 @@ export class KeyStore {
    */
   async get(key, { local = false } = {}) {
     const query = { consistency: local ? "local" : undefined };
-    const response = await request("GET", `${this.#url}/${segment(key)}`, { query }).catch(nullIfMissing);
-    return response && new Value(new Uint8Array(await response.arrayBuffer()), Number(readEtag(response)));
+    const reply = await request("GET", `${this.#url}/${segment(key)}`, { query }).catch(nullIfMissing);
+    // A copy, because small buffers share their memory.
+    return reply && new Value(new Uint8Array(reply.bytes), Number(readEtag(reply)));
   }
 
   /**
@@ -433,7 +452,7 @@ export class KeyStore {
    */
   async add(key, amount = 1, { ttl } = {}) {
     const query = { add: amount, ttl: duration(ttl) };
-    const text = await (await request("POST", `${this.#url}/${segment(key)}`, { query })).text();
+    const text = decoder.decode((await request("POST", `${this.#url}/${segment(key)}`, { query })).bytes);
     if (Number.isSafeInteger(Number(text))) return Number(text);
     throw new RangeError(`the counter is now ${text}, which a number cannot express; get() returns it as text`);
   }
@@ -472,7 +491,8 @@ export class ObjectStore {
    * @param {string} key
    */
   async get(key) {
-    return request("GET", `${this.#url}/${segment(key)}`).catch(nullIfMissing);
+    const response = await fetchResponse("GET", `${this.#url}/${segment(key)}`, {});
+    return response.ok ? response : nullIfMissing(toError(await readReply(response)));
   }
 
   /**
@@ -482,7 +502,7 @@ export class ObjectStore {
    * @param {{contentType?: string, headers?: Fields, ttl?: Duration, ifAbsent?: boolean, ifDigest?: string}} [options]
    */
   async put(key, content, { contentType, headers, ttl, ifAbsent, ifDigest } = {}) {
-    const all = { ...headers, ...defined({ "content-type": contentType, ...conditions(ifAbsent, ifDigest) }) };
+    const all = withOptions(headers, { "content-type": contentType, ...conditions(ifAbsent, ifDigest) });
     const parts = { query: { ttl: duration(ttl) }, body: content, headers: all };
     return readEtag(await request("PUT", `${this.#url}/${segment(key)}`, parts));
   }
@@ -521,32 +541,90 @@ export class ObjectStore {
   async sign(key, method = "GET", { validFor, maxSize, contentType, ttl, once, filename } = {}) {
     const limits = { for: duration(validFor), max: maxSize, type: contentType, ttl: duration(ttl), filename };
     const query = { sign: method, ...limits, once: once ? "true" : undefined };
-    return (await request("POST", `${this.#url}/${segment(key)}`, { query })).json();
+    return readJson(await request("POST", `${this.#url}/${segment(key)}`, { query }));
   }
 }
 
 /** @typedef {{query?: Fields, headers?: Fields, body?: Body}} RequestParts */
 
 /**
- * Returns a response of any status. No request is repeated, and no redirect followed.
+ * The parts of a request as they are sent.
+ * @param {string} url
+ * @param {RequestParts} parts
+ */
+function encodeRequest(url, { query, headers, body }) {
+  const pairs = defined(query).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
+  const named = defined(headers).map(([name, value]) => [name.toLowerCase(), value]);
+  /** @type {Record<string, string>} */
+  const sent = Object.fromEntries(named);
+  const isRaw = body === undefined || typeof body === "string" || isBytes(body) || isStream(body);
+  if (!isRaw) sent["content-type"] ??= "application/json";
+  if (typeof body === "string") sent["content-type"] ??= "text/plain;charset=UTF-8";
+
+  const content = /** @type {BodyInit | undefined} */ (isRaw ? body : JSON.stringify(body, checkHasJson));
+  return { target: pairs.length ? `${url}?${pairs.join("&")}` : url, headers: sent, content };
+}
+
+/**
+ * @param {unknown} body
+ * @returns {body is ArrayBuffer | ArrayBufferView}
+ */
+function isBytes(body) {
+  return ArrayBuffer.isView(body) || body instanceof ArrayBuffer;
+}
+
+/** @param {unknown} body */
+function isStream(body) {
+  return typeof body === "object" && (body instanceof Blob || body instanceof ReadableStream);
+}
+
+/**
+ * Returns a response of any status, as a stream. No request is repeated, and no redirect followed.
  * @param {string} method
  * @param {string} url
  * @param {RequestParts} parts
  */
-function send(method, url, { query = {}, headers = {}, body }) {
-  const pairs = Object.entries(defined(query)).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
-  const sent = new Headers(defined(headers));
-  const isRaw =
-    body === undefined ||
-    typeof body === "string" ||
-    ArrayBuffer.isView(body) ||
-    [ArrayBuffer, Blob, ReadableStream].some((type) => body instanceof type);
-  if (!isRaw && !sent.has("content-type")) sent.set("content-type", "application/json");
-
-  const content = /** @type {BodyInit | undefined} */ (isRaw ? body : JSON.stringify(body, checkHasJson));
+function fetchResponse(method, url, parts) {
+  const { target, headers, content } = encodeRequest(url, parts);
   // `fetch` requires `duplex` for a stream.
-  const options = { method, headers: sent, body: content, duplex: "half" };
-  return fetch(pairs.length ? `${url}?${pairs.join("&")}` : url, { ...options, redirect: "manual" });
+  const options = { method, headers, body: content, duplex: "half" };
+  return fetch(target, { ...options, redirect: "manual" });
+}
+
+/**
+ * The same without streams, for a third of the processor time of `fetch`.
+ * @param {string} method
+ * @param {string} url
+ * @param {RequestParts} parts
+ * @returns {Promise<Reply>}
+ */
+function exchange(method, url, parts) {
+  const { target, headers, content } = encodeRequest(url, parts);
+  for (const name of Object.keys(headers)) if (TRANSPORT_HEADERS.has(name)) delete headers[name];
+
+  return new Promise((resolve, reject) => {
+    /** @param {Error} cause */
+    const fail = (cause) => reject(new TypeError(`the request to Onrush failed: ${cause.message}`, { cause }));
+    const sent = http.request(target, { method, headers, agent }, (response) => {
+      /** @type {Uint8Array[]} */
+      const chunks = [];
+      response.on("data", (chunk) => chunks.push(chunk)).on("error", fail);
+      response.on("end", () => {
+        const headers = { get: (name) => response.headers[name] ?? null };
+        resolve({ status: response.statusCode, headers, bytes: Buffer.concat(chunks) });
+      });
+    });
+    sent.on("error", fail).end(isBytes(content) ? copyBytes(content) : content);
+  });
+}
+
+/**
+ * The caller may change its bytes before they are sent.
+ * @param {ArrayBuffer | ArrayBufferView} bytes
+ */
+function copyBytes(bytes) {
+  const view = ArrayBuffer.isView(bytes) ? bytes : new DataView(bytes);
+  return new Uint8Array(view.buffer, view.byteOffset, view.byteLength).slice();
 }
 
 /**
@@ -556,9 +634,10 @@ function send(method, url, { query = {}, headers = {}, body }) {
  * @param {RequestParts} [parts]
  */
 async function request(method, url, parts = {}) {
-  const response = await send(method, url, parts);
-  if (!response.ok) throw await readError(response);
-  return response;
+  const needsFetch = isStream(parts.body) || !url.startsWith("http:");
+  const reply = await (needsFetch ? fetchResponse(method, url, parts).then(readReply) : exchange(method, url, parts));
+  if (reply.status >= 300) throw toError(reply);
+  return reply;
 }
 
 /**
@@ -566,20 +645,28 @@ async function request(method, url, parts = {}) {
  * @param {Response} response
  */
 async function functionResponse(response) {
-  if (!response.headers.has("x-onrush-node")) throw await readError(response);
+  if (!response.headers.has("x-onrush-node")) throw toError(await readReply(response));
   return response;
 }
 
-/** @param {Response} response */
-async function readError(response) {
-  const text = await response.text();
+/**
+ * @param {Response} response
+ * @returns {Promise<Reply>}
+ */
+async function readReply(response) {
+  return { status: response.status, headers: response.headers, bytes: new Uint8Array(await response.arrayBuffer()) };
+}
+
+/** @param {Reply} reply */
+function toError(reply) {
+  const text = decoder.decode(reply.bytes);
   try {
     const document = JSON.parse(text);
-    if (typeof document.code === "string") return new ApiError(response, document);
+    if (typeof document.code === "string") return new ApiError(reply, document);
   } catch {
     // Not an error of Onrush.
   }
-  return new ApiError(response, { code: "unknown", message: `status ${response.status}: ${text.slice(0, 200)}` });
+  return new ApiError(reply, { code: "unknown", message: `status ${reply.status}: ${text.slice(0, 200)}` });
 }
 
 /** @param {unknown} error */
@@ -588,17 +675,22 @@ function nullIfMissing(error) {
   throw error;
 }
 
-/**
- * @param {Response} response
- * @returns {Promise<string>}
- */
-async function readId(response) {
-  return (await response.json()).id;
+/** @param {Reply} reply */
+function readJson(reply) {
+  return JSON.parse(decoder.decode(reply.bytes));
 }
 
-/** @param {Response} response */
-function readEtag(response) {
-  return (response.headers.get("etag") ?? "").replaceAll('"', "");
+/**
+ * @param {Reply} reply
+ * @returns {string}
+ */
+function readId(reply) {
+  return readJson(reply).id;
+}
+
+/** @param {Reply} reply */
+function readEtag(reply) {
+  return (reply.headers.get("etag") ?? "").replaceAll('"', "");
 }
 
 /**
@@ -610,7 +702,7 @@ async function* listPages(url, member, query) {
   /** @type {string | undefined} */
   let after;
   do {
-    const page = await (await request("GET", url, { query: { ...query, after } })).json();
+    const page = readJson(await request("GET", url, { query: { ...query, after } }));
     yield* page[member];
     after = page.more ? page[member].at(-1)?.key : undefined;
   } while (after !== undefined);
@@ -621,7 +713,7 @@ async function* listPages(url, member, query) {
  * @param {string} text
  */
 function segment(text) {
-  // `fetch` resolves `.` and `..` even if they are encoded.
+  // URLs resolve `.` and `..` even if they are encoded.
   if (typeof text !== "string" || ["", ".", ".."].includes(text)) {
     throw new TypeError(`invalid name or key ${JSON.stringify(text)}: expected text other than "", "." and ".."`);
   }
@@ -646,8 +738,21 @@ function conditions(ifAbsent, etag) {
   return { "if-none-match": ifAbsent ? "*" : undefined, "if-match": etag === undefined ? undefined : `"${etag}"` };
 }
 
-/** @param {Fields} fields */
-function defined(fields) {
+/**
+ * The fields that have a value, as pairs of texts.
+ * @param {Fields} [fields]
+ */
+function defined(fields = {}) {
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
-  return Object.fromEntries(entries.map(([name, value]) => [name, String(value)]));
+  return entries.map(([name, value]) => [name, String(value)]);
+}
+
+/**
+ * Adds the `options` that have a value to the caller's `headers`.
+ * @param {Fields | undefined} headers
+ * @param {Fields} options
+ * @returns {Fields}
+ */
+function withOptions(headers, options) {
+  return { ...headers, ...Object.fromEntries(defined(options)) };
 }

@@ -32,6 +32,7 @@ declare const process: {
 };
 
 declare const Buffer: {
+  concat(chunks: Uint8Array[]): Uint8Array;
   from(text: string, encoding: "hex"): Uint8Array;
   from(buffer: ArrayBufferLike, offset: number, length: number): { toString(encoding: "hex"): string };
 };

@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { createHash, randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { createServer } from "node:http";
 import { test } from "node:test";
 import { CallPending, Platform } from "../onrush.mjs";
 
@@ -150,4 +152,31 @@ test("an unlisted target is forbidden in a function", async () => {
 
 test("a missing URL says what to do", () => {
   assert.throws(() => new Platform(""), /outside of a function.*onrush dev/);
+});
+
+test("bytes and text are sent as they were at the call, with their type", async () => {
+  const notes = platform.keys("notes");
+  const key = randomUUID();
+  const numbers = new Uint16Array([1, 2, 3]);
+  const stored = notes.put(key, numbers.subarray(1));
+  numbers.fill(0);
+  await stored;
+  assert.deepEqual((await notes.get(key))?.data.buffer, new Uint16Array([2, 3]).buffer);
+
+  const files = platform.objects("files");
+  await files.put(key, "é", { headers: { "Content-Length": 1, host: "other.example" } });
+  const object = await files.get(key);
+  assert.deepEqual([await object?.text(), object?.headers.get("content-type")], ["é", "text/plain;charset=UTF-8"]);
+});
+
+test("a response that breaks off is an error, and its request is not repeated", async (context) => {
+  let requests = 0;
+  const server = createServer((_request, response) => {
+    requests++;
+    response.writeHead(200, { "content-length": 9 }).write("half", () => response.destroy());
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  context.after(() => server.close());
+  await assert.rejects(new Platform(`http://127.0.0.1:${server.address().port}`).keys().get("key"), TypeError);
+  assert.equal(requests, 1);
 });
