@@ -421,7 +421,7 @@ async fn uv_builds_a_release_that_has_no_wheel() {
     let archive = shop.cluster.root().join("indexes/public/shared/shared-1.tar.gz");
     shop.run(Tools::All, &["tar", "-czf", archive.to_str().unwrap(), "-C", "..", "library"]).await.success();
     shop.write("requirements.txt", "shared==1");
-    shop.assert_refused(Tools::OnlyPip, "a source that uv can build").await;
+    shop.assert_refused(Tools::OnlyPip, "install uv").await;
     assert_eq!(shop.deploy(Tools::All).await, "shared=local");
 }
 

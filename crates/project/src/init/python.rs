@@ -25,6 +25,9 @@ use crate::{
 
 const FLASK_ENV_NOTE: &str = "the application that FLASK_APP names in .flaskenv was not found; check `command`";
 
+/// Without a version, so that each deploy follows the project's pin, and is refused if the nodes lack that version.
+pub(super) const RUNTIME: &str = "python";
+
 const RUNTIME_FILE_NOTE: &str = "runtime.txt is not read; for its version of Python, set `runtime`, such as python3.12";
 
 const READY_NOTE: &str = "a version is deployed, and a process gets calls, only once GET / succeeds; if that page is \
@@ -47,7 +50,6 @@ pub(super) struct PythonSources {
     paste_file: Option<&'static str>,
     /// `FLASK_APP` of `.flaskenv`.
     flask_choice: Option<String>,
-    runtime: String,
     /// Whether only Heroku's `runtime.txt` names a version.
     has_unread_version: bool,
 }
@@ -66,7 +68,6 @@ impl PythonSources {
                 let text = read_text(&directory.join(name));
                 text.contains("[app:main]") && text.contains("waitress")
             }),
-            runtime: pinned.map_or_else(|| "python".to_owned(), |minor| format!("python3.{minor}")),
             has_unread_version: pinned.is_none() && directory.join("runtime.txt").is_file(),
         })
     }
@@ -78,10 +79,6 @@ impl PythonSources {
 
     pub(super) const fn has_requirements(&self) -> bool {
         !self.requirements.is_empty()
-    }
-
-    pub(super) fn runtime(&self) -> &str {
-        &self.runtime
     }
 
     /// The server that the `web` command of a Procfile starts.
@@ -200,7 +197,7 @@ impl PythonSources {
     fn describe(&self, kind: &'static str, key: &'static str, value: &str) -> Project {
         let note = "found no list of dependencies, such as requirements.txt; without one, only the packages of the \
                     nodes' Python can be imported";
-        let project = Project::new(kind).with("runtime", self.runtime()).with(key, value).with_memory();
+        let project = Project::new(kind).with("runtime", RUNTIME).with(key, value).with_memory();
         let project = project.with_note(self.has_unread_version.then(|| RUNTIME_FILE_NOTE.to_owned()));
         project.with_note((!self.has_dependency_list).then(|| note.to_owned()))
     }

@@ -157,7 +157,9 @@ fn recognize_procfile(directory: &Path, procfile: &Procfile) -> Result<Project, 
 fn describe_unknown(other: Option<&'static str>, python: &PythonSources, package: &NodePackage<'_>) -> Project {
     let (kind, runtime) = match other {
         Some(kind) => (kind, "process"),
-        None if !python.is_empty() => ("Python without a WSGI or ASGI application or a handler", python.runtime()),
+        None if !python.is_empty() => {
+            ("Python without a WSGI or ASGI application or a handler", super::python::RUNTIME)
+        }
         None if package.exists() => ("Node.js without a `start` script or a server", "nodejs"),
         None => ("no known kind of project", "process"),
     };

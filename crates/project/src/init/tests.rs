@@ -38,7 +38,7 @@ fn each_kind_of_project_gets_a_valid_manifest() {
         (&[flask, ("requirements.txt", "-r base.txt"), ("base.txt", "gunicorn")], "gunicorn 'web:site'"),
         (&[flask, ("pyproject.toml", "[tool.poetry.dependencies]\nGunicorn = '*'")], "gunicorn 'web:site'"),
         (&[flask, ("Pipfile", "[packages]\ngunicorn = '*'")], "gunicorn 'web:site'"),
-        (&[flask, (".python-version", "3.13.1\r\n")], r#"runtime = "python3.13""#),
+        (&[flask, (".python-version", "3.13.1\r\n")], r#"runtime = "python""#),
         (&[package, ("package-lock.json", "{}")], r#"build = "npm ci""#),
         (&[package, ("pnpm-lock.yaml", "")], r#"build = "pnpm install --frozen-lockfile""#),
         (&[package, ("bun.lockb", "\0")], r#"build = "bun install --frozen-lockfile""#),

@@ -247,7 +247,8 @@ impl FunctionToDeploy {
             let VersionPin { file, text, .. } = pin;
             let name = &self.name;
             output::print_note(format_args!(
-                "warning: {name}: {file} asks for Python {text}, but it runs on {default}"
+                "warning: {name}: {file} asks for Python {text}, but it runs on {default}. For another version, the \
+                 nodes need a base image ([tune.api] base-images), and `runtime` must name it"
             ));
             return served.ok_or_else(unknown);
         }

@@ -19,6 +19,10 @@ const NETWORK_ERRORS: [&str; 4] =
 /// What uv prints if a release has only a source archive for the target. pip cannot build one for another platform.
 const MISSING_WHEEL_ERRORS: [&str; 2] = ["no usable wheels", "`--no-build`"];
 
+/// What uv and pip print if a release needs another Python. pip prints the last one for releases that it has skipped.
+const PYTHON_ERRORS: [&str; 4] =
+    ["does not satisfy Python", "requires Python", "requires a different Python", "require a different python"];
+
 enum Installer {
     Uv,
     /// With the path of its interpreter.
@@ -44,7 +48,7 @@ pub(super) fn run(
     while let Some(printed) = installer.install(project, plan, target, installed, report)? {
         if plan.builds_sources || !MISSING_WHEEL_ERRORS.iter().any(|error| printed.contains(error)) {
             report_output(printed.as_bytes(), report);
-            return Err(explain_failure(&printed, plan, target));
+            return Err(explain_failure(&printed, &installer, plan, target));
         }
         report(Note::Progress("a package has no wheel for the nodes, so it is built from its source".to_owned()));
         plan.builds_sources = true;
@@ -227,20 +231,41 @@ fn check_lock(project: &Path, plan: &InstallPlan) -> Result<(), ProjectError> {
     Ok(())
 }
 
-fn explain_failure(printed: &str, plan: &InstallPlan, target: &PythonTarget) -> ProjectError {
-    let PythonTarget { minor, machine, c_library, .. } = target;
-    let mut remedy = format!(
-        "the output above names the package. Each needs a wheel for Python 3.{minor} on Linux ({machine}, \
-         {c_library}), or a source that uv can build for it here: choose such a release, or build an image from a \
-         Dockerfile"
-    );
-    if NETWORK_ERRORS.iter().any(|error| printed.contains(error)) {
-        "a download has failed, as the output above shows. Check the network, and the address and login of the index"
-            .clone_into(&mut remedy);
-    } else if let Some(tool) = plan.lock_tool {
-        remedy += &format!(". If versions conflict or a hash differs, run `{} lock`", tool.program());
-    }
+fn explain_failure(printed: &str, installer: &Installer, plan: &InstallPlan, target: &PythonTarget) -> ProjectError {
+    let remedy = suggest_remedy(printed, installer, plan.lock_tool, target);
     ProjectError::bad_request(format!("the requirements of {} cannot be installed; {remedy}", plan.origin))
+}
+
+fn suggest_remedy(printed: &str, installer: &Installer, lock_tool: Option<LockTool>, target: &PythonTarget) -> String {
+    if NETWORK_ERRORS.iter().any(|error| printed.contains(error)) {
+        return "a download has failed, as the output above shows. Check the network, and the address and login of the \
+                index"
+            .to_owned();
+    }
+    let PythonTarget { minor, machine, c_library, .. } = target;
+    // uv wraps its lines.
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    let wheel = format!("wheel for Python 3.{minor} on Linux ({machine}, {c_library})");
+    let mut sentences = vec!["the output above names the package".to_owned()];
+    if PYTHON_ERRORS.iter().any(|error| printed.contains(error)) {
+        sentences.push(format!(
+            "If it needs another Python than 3.{minor}, give the nodes a base image with that version ([tune.api] \
+             base-images), and name the version in `runtime`"
+        ));
+    }
+    sentences.push(match installer {
+        // It reports such a release as missing, or as a conflict.
+        Installer::Pip(_) => {
+            format!("If a release has no {wheel}, install uv (`pip install uv`): unlike pip, it builds the source")
+        }
+        Installer::Uv => format!(
+            "Each needs a {wheel}, or a source that uv can build for it here: choose such a release, or build an \
+             image from a Dockerfile"
+        ),
+    });
+    sentences
+        .extend(lock_tool.map(|tool| format!("If versions conflict or a hash differs, run `{} lock`", tool.program())));
+    sentences.join(". ")
 }
 
 /// Moves the content of a directory into another.
