@@ -1,5 +1,6 @@
 //! Projects that were not written for Onrush: Lambda handlers, servers with sessions, and what they expect of Linux.
 
+mod commands;
 mod dependencies;
 mod frameworks;
 mod hosts;

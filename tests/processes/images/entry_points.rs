@@ -75,3 +75,20 @@ async fn volumes_and_databases_of_an_image_are_refused_unless_scratch_covers_the
         deploy_archive(&cluster, "site", &image, &["--scratch", scratch]).await.success();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_run_in_an_image_without_its_entry_point() {
+    let Some(base) = base_layer().await else { return };
+    let cluster = Cluster::start_with(EXE, 1, ISOLATED).await;
+    let image = saved_image(&super::web_server(80), &[base, page_layer("page")]);
+    let flags = ["--no-init", "--before-release", "cat index.html; touch app.css"];
+    let deployed = deploy_archive(&cluster, "site", &image, &flags).await;
+    let has_output =
+        ["before-release: page", r#"do not see it: "/www/app.css""#].map(|it| deployed.stderr.contains(it));
+    assert!(deployed.code == 0 && has_output == [true; 2], "{deployed:?}");
+
+    let output = cluster.onrush(0, &["run", "site", "--", "sh", "-c", "echo $A $(id -u) $(ls); exit 5"]).await;
+    assert_eq!((output.code, &*output.stdout), (5, "image 1000 cgi-bin index.html\n"));
+    let refused = deploy_archive(&cluster, "site", &image, &["--before-release", "touch shop.db"]).await;
+    assert!(refused.code == 1 && refused.stderr.contains("the command wrote a database"), "{refused:?}");
+}

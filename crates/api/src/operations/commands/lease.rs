@@ -158,3 +158,53 @@ impl LeaseKey {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::testing::{Bench, bench};
+
+    /// None if it would have to wait.
+    async fn try_acquire(bench: &Bench, name: &str) -> Option<CommandLease> {
+        let function = parse::function_name("shop", name).unwrap();
+        timeout(REPORT_AFTER, bench.api.acquire_lease(&function, "a test", drop)).await.ok().map(Result::unwrap)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_function_has_one_holder_and_others_give_up_in_the_end() {
+        let bench = bench();
+        let first = try_acquire(&bench, "web").await.unwrap();
+        assert!(try_acquire(&bench, "other").await.is_some());
+        let function = parse::function_name("shop", "web").unwrap();
+        let refusal = bench.api.acquire_lease(&function, "a waiter", drop).await.err().unwrap();
+        assert!(refusal.message.contains("a test through node node-1"), "{refusal}");
+        assert!(!first.lost.is_cancelled());
+
+        drop(first);
+        assert!(try_acquire(&bench, "web").await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_lease_of_a_lost_command_is_free_once_it_expires() {
+        let bench = bench();
+        try_acquire(&bench, "web").await.unwrap().keep_until_expiry();
+        assert!(try_acquire(&bench, "web").await.is_none());
+        bench.keys.set_time(bench.api.now_ms() + to_millis(LEASE_TIME));
+        assert!(try_acquire(&bench, "web").await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_holder_outlasts_an_election_but_not_the_loss_of_the_quorum() {
+        let bench = bench();
+        let lease = try_acquire(&bench, "web").await.unwrap();
+        bench.keys.set_down(true);
+        sleep(RENEWAL_DEADLINE / 2).await;
+        bench.keys.set_down(false);
+        assert!(timeout(LEASE_TIME, lease.lost.cancelled()).await.is_err());
+
+        bench.keys.set_down(true);
+        assert!(timeout(RENEWAL_DEADLINE + POLL_INTERVAL, lease.lost.cancelled()).await.is_ok());
+    }
+}
