@@ -4,6 +4,7 @@ mod commands;
 mod dependencies;
 mod frameworks;
 mod hosts;
+mod large_code;
 mod scratch;
 
 use std::{

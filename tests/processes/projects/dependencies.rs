@@ -426,6 +426,22 @@ async fn uv_builds_a_release_that_has_no_wheel() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_release_for_another_python_is_judged_by_the_nodes_version() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish("public", "greeter", 1, &["helper; os_name == 'nt'\nRequires-Python: >=3.98"]);
+    shop.write("requirements.txt", "greeter");
+    for tools in [Tools::OnlyPip, Tools::All] {
+        shop.assert_refused(tools, "base-images").await;
+    }
+
+    // As a deploy runs pip for a base image with that version.
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/project/src/package/python/pip_for_target.py");
+    let markers = r#"{"platform_version": "unknown", "python_full_version": "3.98.0", "os_name": "posix"}"#;
+    let install = ["install", "--only-binary=:all:", "--python-version=3.98.0", "--target=../installed", "greeter"];
+    shop.run(Tools::OnlyPip, &[&["python3", script, markers][..], &install].concat()).await.success();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_cache_follows_included_files_local_sources_and_branches() {
     let Some(shop) = Fixture::start().await else { return };
     shop.publish_all("public", 1);

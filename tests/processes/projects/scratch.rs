@@ -62,7 +62,7 @@ async fn a_database_is_refused_unless_scratch_covers_it() {
     up(&cluster, setup, "scratch = ['.']").await.success();
 }
 
-async fn restart_at_newest_level(cluster: &mut Cluster) {
+pub(super) async fn restart_at_newest_level(cluster: &mut Cluster) {
     assert_eq!(cluster.members[0].terminate().await, 0);
     let config: &Path = &cluster.members[0].config;
     fs::write(config, fs::read_to_string(config).unwrap().replace("highest-level = 9", "rise-after = '1ms'")).unwrap();

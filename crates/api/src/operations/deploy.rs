@@ -155,7 +155,8 @@ impl Api {
             let is_retained = |function: &Arc<Function>| function.versions.values().any(|it| it.spec == deploy.spec);
             let is_rollback = deploy.expected.is_some() && catalog.functions.get(&deploy.name).is_some_and(is_retained);
             let has_command = !is_rollback && needs_before_release(&catalog, &deploy);
-            if !has_command {
+            let is_live = catalog.functions.get(&deploy.name).is_some_and(|known| known.latest.spec == deploy.spec);
+            if !has_command && !is_live {
                 self.prepare(&deploy, &progress).await?;
             }
             self.secure_code(&deploy, &progress).await?;

@@ -84,7 +84,7 @@ impl VersionView {
             "Role": "arn:aws:iam::000000000000:role/onrush",
             "Handler": spec.process.handler.as_deref().unwrap_or("bootstrap"),
             "Description": "",
-            "CodeSize": spec.artifact.size,
+            "CodeSize": spec.code_parts.iter().map(|part| part.size).fold(spec.artifact.size, u64::saturating_add),
             "CodeSha256": STANDARD.encode(spec.artifact.digest.0),
             "Timeout": spec.limits.timeout.as_secs().max(1),
             "MemorySize": (spec.limits.memory >> 20).max(1),

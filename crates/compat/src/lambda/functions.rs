@@ -31,6 +31,10 @@ pub(super) async fn get(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult
         "Configuration": shown.configuration(&request.region),
         "Code": { "RepositoryType": "Onrush", "Location": location },
     });
+    // Code in parts has no zip to download.
+    if !shown.version.spec.code_parts.is_empty() {
+        document["Code"] = document!({ "RepositoryType": "Onrush" });
+    }
     if let Some(image) = shown.version.spec.process.image.as_ref().filter(|_| shown.version.spec.is_image()) {
         document["Code"] = document!({ "RepositoryType": "ECR", "ImageUri": image.reference });
     }
