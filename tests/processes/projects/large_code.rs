@@ -1,16 +1,22 @@
 //! A deploy of a large package or bundle sends only the parts that have changed.
 
-use std::{fs::File, os::unix::fs::symlink, time::SystemTime};
+use std::{
+    fs::{self, File},
+    io::Write as _,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+};
 
+use onrush_tests::{Cluster, process};
 use onrush_types::mix_bits;
 
-use super::{scratch::restart_at_newest_level, *};
+use super::{EXE, SERVER, evaluate, has_requirements, scratch::restart_at_newest_level, start, write_project};
 
 const READ_MODULE: &str = "result = open('node_modules/.bin/tool').read()[:5]";
 
 /// Hexadecimal digits that do not repeat.
 fn noise(seed: u64, bytes: u64) -> String {
-    (0..bytes / 16).map(|number| format!("{:016x}", mix_bits(seed << 32 | number))).collect()
+    (0..bytes / 16).map(|number| format!("{:016x}", mix_bits((seed << 32) | number))).collect()
 }
 
 /// A server with 8 MB of modules, which are 4 MB compressed.
@@ -46,7 +52,7 @@ async fn up(cluster: &Cluster, node: usize, machine: &str) -> f64 {
 /// Replaces the beginning of a module, and keeps its size and its time.
 fn edit_module(project: &Path, word: &str) {
     let mut file = File::options().write(true).open(project.join("node_modules/m7/index.js")).unwrap();
-    let time: SystemTime = file.metadata().unwrap().modified().unwrap();
+    let time = file.metadata().unwrap().modified().unwrap();
     file.write_all(word.as_bytes()).unwrap();
     file.set_modified(time).unwrap();
 }
