@@ -21,6 +21,9 @@ MAX_IDLE_CONNECTIONS = 16
 # Well below the 75 s after which a node closes a connection, so that a request does not race with that.
 MAX_IDLE_SECONDS = 30
 
+# For a single check, `epoll` needs four system calls, and `poll` one. Windows has only `select`.
+_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+
 
 class Transport:
     """Sends requests with the token. Threads can share it."""
@@ -159,6 +162,6 @@ class Transport:
 
 def _is_closed_by_peer(connection: HTTPConnection) -> bool:
     """An idle connection is readable only at its end."""
-    with selectors.DefaultSelector() as selector:
+    with _Selector() as selector:
         selector.register(connection.sock, selectors.EVENT_READ)
         return bool(selector.select(0))
