@@ -32,6 +32,7 @@ fn each_kind_of_project_gets_a_valid_manifest() {
         (&[flask, gunicorn, package], "gunicorn 'web:site' --bind 127.0.0.1:$PORT"),
         (&[factory, gunicorn], "gunicorn 'shop:create_app()'"),
         (&[factory, gunicorn, ("run.py", "from shop import create_app\napp = create_app(Prod)")], "gunicorn 'run:app'"),
+        (&[factory, gunicorn, ("jobs.py", "app = create_app()"), ("wsgi.py", "shop = create_app()")], "'wsgi:shop'"),
         (&[factory, gunicorn, ("jobs.py", "app = create_app()\napp.app_context().push()")], "'shop:create_app()'"),
         (&[flask, ("requirements.txt", "flask\nwaitress; sys_platform == 'win32'")], "python3 -m flask run"),
         (&[flask, ("requirements.txt", "gunicorn; os_name != 'nt' and python_version > '3'")], "gunicorn 'web:site'"),

@@ -77,7 +77,7 @@ impl<'a> Application<'a> {
     pub(super) fn find_product(&self, module: &'a PythonModule) -> Option<Self> {
         let outline = &module.outline;
         let is_product = |variable: &&Assignment| {
-            USUAL_NAMES.contains(&&*variable.target)
+            (USUAL_NAMES.contains(&&*variable.target) || matches!(module.last_name(), "wsgi" | "asgi"))
                 && variable.value.calls().iter().any(|call| outline.is_call_of(call, &self.object))
         };
         // Workers and scripts create an application only to enter its context.
