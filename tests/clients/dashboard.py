@@ -553,7 +553,13 @@ def requests_are_shown_by_route_status_and_cache_result(ui: Dashboard) -> None:
 
     client = ui.api.connect_to_gateway()
     cookie = {"cookie": "visitor=1"}
-    for path, headers, count in [("/cached", {}, 7), ("/cached", cookie, 3), ("/queue", {}, 4), ("/503", {}, 2)]:
+    referrer = {"referer": "https://news.example/hidden"}
+    for path, headers, count in [
+        ("/cached", referrer, 7),
+        ("/cached", cookie, 3),
+        ("/queue?hidden", {}, 4),
+        ("/503", {}, 2),
+    ]:
         for _ in range(count):
             client.request("GET", path, headers=headers)
             client.getresponse().read()
@@ -566,8 +572,12 @@ def requests_are_shown_by_route_status_and_cache_result(ui: Dashboard) -> None:
         cells = "cached,10,10,0,0,60 %,queue,4,0,4,0,-,503,2,0,0,2,-".replace("-", "\N{EN DASH}").split(",")
         expect(ui.card("Requests").get_by_role("cell")).to_have_text(cells)
     ui.shows(re.compile(r"Hit rate\s+60 %(?:.|\n)*The request has cookies.*\s+3\s+30 %"))
+    frequent = ui.card("Most frequent")
+    for row in ["/cached cached 10", "news.example cached 7", "127.0.0.1 queue 4", "503 GET /503 503 2"]:
+        expect(frequent.get_by_role("row", name=row, exact=True)).to_be_visible()
+    expect(frequent).not_to_contain_text("hidden")
 
-    ui.page.get_by_role("link", name="queue", exact=True).click()
+    ui.card("Requests").get_by_role("link", name="queue", exact=True).click()
     expect(ui.card("Requests of queue").locator(".bars .warn").first).to_be_visible()
     expect(ui.card("Requests of queue").locator(".bars i:not(.warn)")).to_have_count(0)
     ui.choose_namespace("staging")
