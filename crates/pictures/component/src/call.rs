@@ -1,13 +1,13 @@
 //! Answers one request. The source is decoded once, for the output that needs the most pixels.
 
-use onrush_picture_files::{Header, animation};
+use onrush_picture_files::Header;
 use serde::Serialize;
 
 use crate::{
     error::{Error, Result},
     http::{Body, to_prefixed_json},
     master::{self, Master},
-    render::{File, Plan},
+    render::{File, Motion, Plan},
     request::Request,
     source::{Decoded, Source},
 };
@@ -73,7 +73,7 @@ pub fn answer(body: &mut Body) -> Result<Answer> {
     };
     let plans: Vec<_> = outputs.into_iter().map(plan).collect();
 
-    let needs_pixels = plans.iter().flatten().any(|plan| !plan.keeps_animation);
+    let needs_pixels = plans.iter().flatten().any(|plan| plan.motion != Motion::Copied);
     let decoded = needs_pixels && !matches!(source, Source::Master(_));
     let (results, master) = match source {
         Source::Svg(svg) => (make_all(plans, |plan| plan.render_svg(&svg)), None),
@@ -98,7 +98,7 @@ fn make_from_file(
     wants_master: bool,
 ) -> Result<(Vec<Result<File>>, Option<Master>)> {
     let wants_master = wants_master && header.frames == 1;
-    let stills = plans.iter().flatten().filter(|plan| !plan.keeps_animation);
+    let stills = plans.iter().flatten().filter(|plan| plan.motion == Motion::Still);
     let scale = stills.map(|plan| plan.scale(header.size())).reduce(f64::max);
     let least = if wants_master { master::scale(&header) } else { 0.0 };
     let decoded = scale.map(|scale| Decoded::new(&file, header, scale.max(least))).transpose()?;
@@ -107,8 +107,8 @@ fn make_from_file(
         file = Vec::new();
     }
     let results = make_all(plans, |plan| match &decoded {
-        Some(decoded) if !plan.keeps_animation => plan.render(decoded),
-        _ => Ok(File { bytes: animation::copy(&file, &header)?, format: header.format, size: header.stored_size }),
+        Some(decoded) if plan.motion == Motion::Still => plan.render(decoded),
+        _ => plan.render_animation(&file, header),
     });
     Ok((results, decoded.filter(|_| wants_master).map(Master::new).transpose()?))
 }

@@ -34,6 +34,10 @@ impl Error {
         Self::new(422, "external_reference", format!("the SVG refers to {target:?}, which is not loaded: {advice}"))
     }
 
+    pub fn foreign_object() -> Self {
+        Self::new(415, "unsupported_format", "the SVG has a <foreignObject>, whose HTML is not drawn: use <text>")
+    }
+
     pub fn missing_font(cause: &str) -> Self {
         Self::new(422, "missing_font", format!("{cause}: list TTF, OTF or TTC files in pictures.fonts"))
     }

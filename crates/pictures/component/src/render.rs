@@ -1,7 +1,7 @@
 //! Makes one output.
 
-use image::{Rgba, RgbaImage, imageops::fast_blur};
-use onrush_picture_files::{Format, Header, LOSSLESS, Pixels, Profile, Size, encode, put_on};
+use image::{Rgba, RgbaImage, imageops::fast_blur, metadata::Orientation};
+use onrush_picture_files::{Format, Header, LOSSLESS, Pixels, Profile, Size, Window, animation, count_pixels, encode, put_on};
 
 use crate::{
     error::{Error, Result},
@@ -18,6 +18,9 @@ const DEFAULT_QUALITY: u8 = 80;
 /// so the pixels are converted to sRGB.
 const MAX_PROFILE_BYTES: usize = 4 << 10;
 
+/// Of all frames together, before and after, if each frame must be decoded.
+const MAX_CONVERTED_PIXELS: u64 = 50_000_000;
+
 const WHITE: [u8; 4] = [u8::MAX; 4];
 
 /// An output with valid options.
@@ -28,8 +31,18 @@ pub struct Plan {
     format: Option<Format>,
     quality: u8,
     background: Option<[u8; 4]>,
-    /// Whether the result is the source's animation, in its own format and size.
-    pub keeps_animation: bool,
+    pub motion: Motion,
+}
+
+/// What becomes of the frames of a source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Motion {
+    /// The result has only the first.
+    Still,
+    /// The options change nothing, so the frames are not decoded.
+    Copied,
+    /// Each frame is transformed, and encoded in this format.
+    Converted(Format),
 }
 
 /// An encoded picture.
@@ -59,23 +72,24 @@ impl Plan {
         }
 
         let own = header.map(|header| header.format).filter(|format| *format != Format::Bmp);
-        let (format, may_animate) = match output.format {
-            None => (own.or(Some(Format::Png)), true),
-            Some(OutputFormat::Auto) => {
-                let is_photo = header.is_none_or(|header| header.is_lossy);
-                ((!is_photo).then_some(Format::Png), own != Some(Format::WebP))
-            }
-            Some(OutputFormat::Jpeg) => (Some(Format::Jpeg), false),
-            Some(OutputFormat::Png) => (Some(Format::Png), own == Some(Format::Png)),
-            Some(OutputFormat::Gif) => (Some(Format::Gif), own == Some(Format::Gif)),
-            Some(OutputFormat::Webp) => (Some(Format::WebP), true),
+        let format = match output.format {
+            None => own.or(Some(Format::Png)),
+            Some(OutputFormat::Auto) => header.is_some_and(|header| !header.is_lossy).then_some(Format::Png),
+            Some(OutputFormat::Jpeg) => Some(Format::Jpeg),
+            Some(OutputFormat::Png) => Some(Format::Png),
+            Some(OutputFormat::Gif) => Some(Format::Gif),
+            Some(OutputFormat::Webp) => Some(Format::WebP),
         };
-        // A crop or a blur may hide something, so it goes before the animation.
-        let keeps_animation = may_animate
-            && output.anim != Some(false)
-            && header.is_some_and(|header| header.frames > 1)
-            && steps.iter().all(|step| step.only_scales);
-        Ok(Self { steps, format, quality, background: parse_color(output.background.as_deref())?, keeps_animation })
+        let background = parse_color(output.background.as_deref())?;
+        let motion = match header {
+            Some(header) if header.frames > 1 && output.anim != Some(false) => {
+                let keeps = |step: &Step| step.only_scales && step.size == header.size() && step.background.is_none();
+                let is_upright = header.orientation == Orientation::NoTransforms;
+                choose_motion(header, output.format, is_upright && background.is_none() && steps.iter().all(keeps))
+            }
+            _ => Motion::Still,
+        };
+        Ok(Self { steps, format, quality, background, motion })
     }
 
     /// How many pixels it needs for each one of a source with this upright size.
@@ -105,6 +119,30 @@ impl Plan {
         self.finish(pixels, &decoded.profile)
     }
 
+    pub fn render_animation(&self, file: &[u8], header: Header) -> Result<File> {
+        let Motion::Converted(format) = self.motion else {
+            return Ok(File { bytes: animation::copy(file, &header)?, format: header.format, size: header.size() });
+        };
+        let sizes = self.steps.iter().map(|step| step.canvas);
+        let largest = sizes.map(count_pixels).fold(count_pixels(header.size()), u64::max);
+        if header.frames as u64 * largest > MAX_CONVERTED_PIXELS {
+            let limit = format!("{} megapixels in all frames together", MAX_CONVERTED_PIXELS / 1_000_000);
+            let advice = "link to it as it is, or take its first frame with anim=false";
+            return Err(Error::too_large(format!("the animation has more than {limit}: {advice}")));
+        }
+
+        let first = &self.steps[0];
+        let size = self.steps.last().unwrap_or(first).canvas;
+        let change = |frame: RgbaImage| -> Result<RgbaImage> {
+            let frame = Decoded { header, pixels: Pixels::Rgba(frame), profile: Profile::default(), max_scale: None };
+            Ok(match self.transform(frame.resize(first.window, first.size)?, &frame.profile)? {
+                Pixels::Rgba(pixels) => pixels,
+                planes => planes.to_rgba(Window::WHOLE, size)?,
+            })
+        };
+        Ok(File { bytes: animation::convert((file, &header), (format, self.quality), size, change)?, format, size })
+    }
+
     fn can_use_planes(&self) -> bool {
         let is_lossy = match self.format {
             None | Some(Format::Jpeg) => true,
@@ -114,7 +152,13 @@ impl Plan {
     }
 
     /// `pixels` have the size of the first step.
-    fn finish(&self, mut pixels: Pixels, profile: &Profile) -> Result<File> {
+    fn finish(&self, pixels: Pixels, profile: &Profile) -> Result<File> {
+        let pixels = self.transform(pixels, profile)?;
+        let format = self.format.unwrap_or_else(|| if pixels.is_opaque() { Format::Jpeg } else { Format::Png });
+        Ok(File { size: pixels.size(), format, bytes: encode(pixels, profile, format, self.quality)? })
+    }
+
+    fn transform(&self, mut pixels: Pixels, profile: &Profile) -> Result<Pixels> {
         for (index, step) in self.steps.iter().enumerate() {
             if index > 0 {
                 pixels = pixels.resize(step.window, step.size)?;
@@ -127,9 +171,21 @@ impl Plan {
         if let (Pixels::Rgba(pixels), Some(background)) = (&mut pixels, self.background) {
             put_on(pixels, in_profile(background, profile)?);
         }
-        let format = self.format.unwrap_or_else(|| if pixels.is_opaque() { Format::Jpeg } else { Format::Png });
-        Ok(File { size: pixels.size(), format, bytes: encode(pixels, profile, format, self.quality)? })
+        Ok(pixels)
     }
+}
+
+/// `is_unchanged` tells whether the result has the pixels of the source.
+fn choose_motion(header: &Header, wanted: Option<OutputFormat>, is_unchanged: bool) -> Motion {
+    let (format, may_copy) = match wanted {
+        Some(OutputFormat::Jpeg | OutputFormat::Png) => return Motion::Still,
+        None if header.format == Format::Gif => (Format::Gif, true),
+        None => (Format::WebP, true),
+        Some(OutputFormat::Auto) => (Format::Gif, header.format != Format::WebP),
+        Some(OutputFormat::Gif) => (Format::Gif, header.format == Format::Gif),
+        Some(OutputFormat::Webp) => (Format::WebP, header.format == Format::WebP),
+    };
+    if is_unchanged && may_copy { Motion::Copied } else { Motion::Converted(format) }
 }
 
 fn decorate(pixels: &mut RgbaImage, step: &Step, profile: &Profile) -> Result<()> {

@@ -1,5 +1,7 @@
-//! Copies animations without their metadata. Their frames are not decoded.
+//! Copies animations without their metadata, or converts them frame by frame.
+mod frames;
 
+pub use self::frames::convert;
 use crate::{
     Error, Format, Header, Result,
     chunks::{self, Chunk},
@@ -12,7 +14,7 @@ const PNG_CHUNKS: [&[u8; 4]; 13] = [
 ];
 const WEBP_CHUNKS: [&[u8; 4]; 4] = [b"VP8X", b"ICCP", b"ANIM", b"ANMF"];
 
-/// Returns a file of the same format and size.
+/// Returns a file of the same format and size. Its frames are not decoded.
 pub fn copy(file: &[u8], header: &Header) -> Result<Vec<u8>> {
     match header.format {
         Format::Gif => copy_gif(file, header.frames),

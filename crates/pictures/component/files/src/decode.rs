@@ -42,7 +42,7 @@ fn read(mut decoder: impl ImageDecoder) -> Result<(RgbaImage, Profile)> {
     Ok((samples.into_rgba(), Profile::from_icc(icc)))
 }
 
-pub(crate) fn open_webp(file: &[u8]) -> Result<impl ImageDecoder> {
+pub(crate) fn open_webp(file: &[u8]) -> Result<WebPDecoder<Cursor<Cow<'_, [u8]>>>> {
     let mut file = Cow::Borrowed(file);
     // The decoder refuses a file that announces EXIF or XMP without having it, as some do after it was removed.
     if let [_, _, _, [b'V', b'P', b'8', b'X'], _, [flags, ..], ..] = file.as_chunks().0
@@ -57,7 +57,7 @@ pub(crate) fn open_bmp(file: &[u8]) -> Result<impl ImageDecoder> {
     Ok(BmpDecoder::new(Cursor::new(file))?)
 }
 
-fn limits() -> Limits {
+pub(crate) fn limits() -> Limits {
     let mut limits = Limits::default();
     limits.max_alloc = Some(MAX_DECODER_BYTES);
     limits

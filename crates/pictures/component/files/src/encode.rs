@@ -107,14 +107,19 @@ fn write_png(file: &mut Vec<u8>, pixels: RgbaImage, icc: Option<&[u8]>) -> Resul
     write(PngEncoder::new_with_quality(file, compression, FilterType::Adaptive), pixels, icc)
 }
 
-fn write_gif(file: &mut Vec<u8>, mut pixels: RgbaImage) -> Result<(), gif::EncodingError> {
-    let (width, height) = (pixels.width() as u16, pixels.height() as u16);
-    pixels.pixels_mut().filter(|pixel| pixel[3] < 128).for_each(|pixel| pixel.0 = [0; 4]);
-    let sample_step = (count_pixels(pixels.dimensions()) / PALETTE_SAMPLES).clamp(1, 30);
-    let frame = gif::Frame::from_rgba_speed(width, height, &mut pixels, sample_step as i32);
-    let mut encoder = gif::Encoder::new(file, width, height, &[])?;
+fn write_gif(file: &mut Vec<u8>, pixels: RgbaImage) -> Result<(), gif::EncodingError> {
+    let frame = to_gif_frame(pixels, 1);
+    let mut encoder = gif::Encoder::new(file, frame.width, frame.height, &[])?;
     encoder.write_frame(&frame)?;
     encoder.into_inner().map(drop)
+}
+
+/// At most every `min_sample_step`th pixel, up to 30, chooses the palette.
+pub(crate) fn to_gif_frame(mut pixels: RgbaImage, min_sample_step: u64) -> gif::Frame<'static> {
+    let (width, height) = (pixels.width() as u16, pixels.height() as u16);
+    pixels.pixels_mut().filter(|pixel| pixel[3] < 128).for_each(|pixel| pixel.0 = [0; 4]);
+    let sample_step = (count_pixels(pixels.dimensions()) / PALETTE_SAMPLES).clamp(min_sample_step, 30);
+    gif::Frame::from_rgba_speed(width, height, &mut pixels, sample_step as i32)
 }
 
 fn write(mut encoder: impl ImageEncoder, pixels: RgbaImage, icc: Option<&[u8]>) -> Result<()> {

@@ -18,8 +18,9 @@ const MAX_COMPRESSED_ALPHA_PIXELS: u64 = 16_000_000;
 
 /// The bits of the chunk `VP8X` that announce other chunks.
 pub const HAS_METADATA: u8 = 0x0C;
-const HAS_ALPHA: u8 = 0x10;
+pub const HAS_ALPHA: u8 = 0x10;
 const HAS_PROFILE: u8 = 0x20;
+pub const IS_ANIMATED: u8 = 0x02;
 
 /// Encodes pixels with up to 16,383 per side. Transparency stays exact.
 pub fn encode_lossy(pixels: Pixels, icc: Option<&[u8]>, quality: u8) -> Result<Vec<u8>> {

@@ -5,6 +5,11 @@ use resvg::usvg::roxmltree::{Document, Node};
 use crate::error::{Error, Result};
 
 pub fn check(document: &Document<'_>) -> Result<()> {
+    // In a `switch`, the next element takes its place.
+    let has_fallback = |node: Node<'_, '_>| node.parent().is_some_and(|parent| parent.has_tag_name("switch"));
+    if document.descendants().any(|node| node.has_tag_name("foreignObject") && !has_fallback(node)) {
+        return Err(Error::foreign_object());
+    }
     match document.descendants().find_map(find_external) {
         Some(target) => Err(Error::external_reference(target)),
         None => Ok(()),
