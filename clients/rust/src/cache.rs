@@ -24,7 +24,7 @@ pub struct PurgeSelection {
 pub struct PurgeOutcome {
     /// The nodes that have dropped them.
     pub confirmed: Vec<String>,
-    /// The nodes that drop them when they are in contact again, or are upgraded.
+    /// The nodes that drop them when they are in contact again.
     pub unconfirmed: Vec<String>,
 }
 

@@ -8,7 +8,7 @@ use onrush_cache::{CacheParts, PeerState, PurgeCluster, PurgePeer, PurgePeers, P
 use onrush_catalog::Catalog;
 use onrush_progress::Progress;
 use onrush_proto::{peers::PeerChannels, purges::exchange_purges};
-use onrush_types::{ClusterVersion, ClusterView, NodeId};
+use onrush_types::{ClusterView, Feature, NodeId};
 use onrush_worker::Worker;
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
@@ -20,9 +20,6 @@ use crate::{
     supervisor::{Stage, Supervisor},
     watchdog::tasks::Task,
 };
-
-/// Nodes that support this version exchange purges, also while the cluster is at an older one.
-const FIRST_WITH_PURGES: ClusterVersion = ClusterVersion(10);
 
 /// How long a node that stops tries to record its purges.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,6 +33,10 @@ struct ClusterPeers {
 
 #[async_trait]
 impl PurgePeers for ClusterPeers {
+    fn support_purges(&self) -> bool {
+        self.catalog.borrow().level().supports(Feature::Purges)
+    }
+
     /// Gossip may lack a member that is down, and the catalog one that has just joined.
     fn list(&self) -> Vec<PurgePeer> {
         let catalog = Arc::clone(&self.catalog.borrow());
@@ -45,7 +46,6 @@ impl PurgePeers for ClusterPeers {
         let nodes: BTreeMap<_, _> = members.chain(living).filter(|(id, _)| *id != self.me).collect();
 
         let find_state = |id| match view.get(id) {
-            Some(node) if node.levels.newest < FIRST_WITH_PURGES => PeerState::Outdated,
             Some(node) if node.alive => PeerState::Alive,
             _ => PeerState::Unreachable,
         };

@@ -75,6 +75,8 @@ pub(crate) struct RenderRequest<'r> {
     pub(crate) wants_master: bool,
     /// A running call waits for it, and may hold the last permit of the node.
     pub(crate) is_nested: bool,
+    /// A node that is still compiling the component refuses it with `behind`.
+    pub(crate) may_move: bool,
 }
 
 pub(crate) struct Rendered {
@@ -114,7 +116,9 @@ impl RenderRequest<'_> {
     pub(crate) async fn send(self, worker: &dyn Invoke) -> Result<Rendered, PictureError> {
         let function = FunctionName::new(self.namespace.clone(), COMPONENT_NAME.parse().map_err(internal)?);
         let output_count = self.outputs.len();
-        let call = built_in_call(function, self.into_request()?, Deadline::after(TIMEOUT));
+        let may_move = self.may_move;
+        let mut call = built_in_call(function, self.into_request()?, Deadline::after(TIMEOUT));
+        call.target.fallback.other_node = may_move;
         let (head, body) = worker.invoke(call).await?.response.into_parts();
         let reply = body.collect(MAX_RESULT_BYTES).await.map_err(InvokeError::from)?;
         if head.status != StatusCode::OK {

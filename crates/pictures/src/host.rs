@@ -1,5 +1,6 @@
 //! The owner of sources: answers jobs from the store, and has one task for each source with missing results.
 
+mod render_queue; // refuses a flood early
 mod source_task; // decodes a source once for all that wait
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -11,9 +12,8 @@ use moka::sync::Cache;
 use onrush_cache::Purges;
 use onrush_catalog::Catalog;
 use onrush_invoke::{
-    Body, Invocation, Invoke, InvokeError, InvokeFuture, LoadSource, Reached, Reply, announced_length, box_future,
+    Body, CallTarget, Invocation, Invoke, InvokeError, InvokeFuture, LoadSource, Reached, Reply, announced_length, box_future,
 };
-use onrush_types::FunctionName;
 use parking_lot::Mutex;
 use tokio::sync::{
     mpsc::{self, error::TrySendError},
@@ -21,7 +21,10 @@ use tokio::sync::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::source_task::{MAX_WAITERS, SourceTask, Waiter};
+use self::{
+    render_queue::RenderQueues,
+    source_task::{MAX_WAITERS, SourceTask, Waiter},
+};
 use crate::{
     component,
     error::{PictureError, Refusal, internal},
@@ -60,6 +63,7 @@ pub struct PictureHost(Arc<HostState>);
 struct HostState {
     parts: HostParts,
     tasks: Mutex<HashMap<SourceKey, mpsc::Sender<Waiter>>>,
+    queues: RenderQueues,
     /// Of a variant or, without one, of the whole source. A hostile file is not decoded again for each request.
     refusals: Cache<(SourceKey, Option<Variant>), Refusal>,
 }
@@ -68,7 +72,7 @@ impl PictureHost {
     /// Its background work is [`Self::run`].
     pub fn new(parts: HostParts) -> Arc<Self> {
         let refusals = Cache::builder().max_capacity(4_096).time_to_live(Duration::from_secs(60)).build();
-        Arc::new(Self(Arc::new(HostState { parts, tasks: Mutex::default(), refusals })))
+        Arc::new(Self(Arc::new(HostState { parts, tasks: Mutex::default(), queues: RenderQueues::new(), refusals })))
     }
 
     /// Removes what is not needed any more, regularly and after each change of the catalog.
@@ -91,7 +95,7 @@ impl PictureHost {
 
     async fn answer(&self, call: Invocation) -> Result<Reply, InvokeError> {
         let late = |_| Err(InvokeError::deadline(Reached::MaybeRan, "the picture was not ready in time").into());
-        let outcome = call.deadline.bound(self.find(call.target.function, call.request)).await.unwrap_or_else(late);
+        let outcome = call.deadline.bound(self.find(call.target, call.request)).await.unwrap_or_else(late);
         let load = (self.0.parts.load)();
         match outcome.map_or_else(PictureError::into_response, write_outcome) {
             Ok(response) => Ok(Reply { response, node: Arc::clone(&self.0.parts.node), load }),
@@ -100,7 +104,8 @@ impl PictureHost {
     }
 
     /// `None` if the job must be sent again with its source.
-    async fn find(&self, function: FunctionName, request: Request<Body>) -> Result<Option<Picture>, PictureError> {
+    async fn find(&self, target: CallTarget, request: Request<Body>) -> Result<Option<Picture>, PictureError> {
+        let CallTarget { function, fallback, .. } = target;
         let HostParts { store, fonts, reader, .. } = &self.0.parts;
         let (head, body) = request.into_parts();
         let job = Job::of_request(&head)?;
@@ -119,7 +124,7 @@ impl PictureHost {
         }
 
         let (reply, outcome) = oneshot::channel();
-        self.enqueue(source, fonts, Waiter { job, variant, original, reply });
+        self.enqueue(source, fonts, Waiter { job, variant, original, may_move: fallback.other_node, reply });
         outcome.await.map_err(|_| internal("the task of the source has ended"))?
     }
 

@@ -43,6 +43,11 @@ impl<'u> PictureUrl<'u> {
         let source = self.source.trim_start_matches('/');
         let is_encoded = ["http%3a", "https%3a", "%2f"].iter().any(|start| starts_with_ignoring_case(source, start));
         let source = if is_encoded { percent_decode_str(source).decode_utf8_lossy() } else { Cow::Borrowed(source) };
+        // unpic writes a source's query into the path, with only the question mark encoded.
+        let source = match source.rsplit_once("%3F").filter(|(_, query)| query.contains('=')) {
+            Some((path, query)) if self.query.is_none() && !is_encoded => Cow::Owned(format!("{path}?{query}")),
+            _ => Cow::Borrowed(&*source),
+        };
         let source = source.trim_start_matches('/');
         let query = self.query.filter(|_| !source.contains('?')).map(|query| format!("?{query}")).unwrap_or_default();
 
@@ -108,6 +113,9 @@ mod tests {
             ("https://cdn.test/a.jpg?v=2", "https://cdn.test/a.jpg?v=2"),
             ("https:/cdn.test/a.jpg", "https://cdn.test/a.jpg"),
             ("https%3A%2F%2Fcdn.test%2Fa.jpg%3Fv%3D2", "https://cdn.test/a.jpg?v=2"),
+            ("photo%3Fid=7&sig=a%20b", "http://shop.test/photo?id=7&sig=a%20b"),
+            ("why%3F.jpg", "http://shop.test/why%3F.jpg"),
+            ("a%3Fb=c.jpg?sig=1", "http://shop.test/a%3Fb=c.jpg?sig=1"),
             ("//cdn.test/a.jpg", "http://shop.test/cdn.test/a.jpg"),
         ] {
             assert_eq!(source(&format!("/cdn-cgi/image/w=1/{written}"), "").as_deref(), Ok(expected));

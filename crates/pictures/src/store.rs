@@ -116,6 +116,12 @@ impl ResultStore {
         self.remove_files(|index| index.remove_where(|key, _| key.source == *source)).await.ok();
     }
 
+    /// Removes the results that a function has made of a source itself.
+    pub(crate) async fn remove_anonymous(&self, source: &SourceKey) {
+        let keys = self.index().await.lock().anonymous_files(|own| own == source);
+        self.remove_files(|index| index.remove_all(keys)).await.ok();
+    }
+
     /// Removes the files of removed functions and the idle ones, and gives way on a disk that is filling up.
     pub(crate) async fn sweep(&self, catalog: &Catalog) {
         self.recent.run_pending_tasks();
@@ -176,9 +182,15 @@ impl ResultStore {
 
 #[async_trait]
 impl PurgedStore for ResultStore {
-    /// A purge of one result removes everything that was made from its source.
+    /// A purge of one result removes everything that was made from its source. What a function has made itself, such
+    /// as a card, may show any photo, so each purge in its namespace removes it.
     async fn remove_purged(&self, purged: &PurgedSet) -> io::Result<()> {
-        let keys = self.index().await.lock().files_of_sources(|namespace, subject| purged.matches(namespace, subject));
+        let keys = {
+            let index = self.index().await.lock();
+            let mut keys = index.files_of_sources(|namespace, subject| purged.matches(namespace, subject));
+            keys.extend(index.anonymous_files(|source| purged.has_namespace(&source.function.namespace)));
+            keys
+        };
         // The files go first: after a failure, the next attempt finds them in the index.
         self.delete(keys.clone()).await?;
         self.remove_files(|index| index.remove_all(keys)).await

@@ -33,13 +33,15 @@ pub enum Feature {
     SafeDefaults,
     /// One-off commands in the sandbox of a program: `before-release` and `onrush run`.
     Commands,
+    /// Purges of caches: their messages between nodes, and the file that records them.
+    Purges,
 }
 
 impl Feature {
     /// The first cluster version with the feature.
     pub const fn since(self) -> ClusterVersion {
         ClusterVersion(match self {
-            Self::SafeDefaults | Self::Commands => 10,
+            Self::SafeDefaults | Self::Commands | Self::Purges => 10,
         })
     }
 }

@@ -93,7 +93,6 @@ async fn check_lost_owner(site: &mut Site) {
         sizes.max().filter(|(size, _)| *size > 1_000_000).ok_or_else(|| "no large file".to_owned())
     };
     let ((_, master), _) = wait::until("the master of the photo", TIMEOUT, largest).await;
-    let source = master.file_stem().unwrap();
     let owner = site.cluster.members.iter().position(|member| master.starts_with(member.dir())).unwrap();
     let other = (owner + 1) % 3;
     site.cluster.members[owner].kill().await;
@@ -103,14 +102,15 @@ async fn check_lost_owner(site: &mut Site) {
         if answer.status == 200 { Ok(answer) } else { Err(format!("{:?}", answer.body)) }
     };
     assert_eq!(wait::until("another owner", TIMEOUT, served).await.0.png_size().0, 123);
+    send(site.request(other, Method::GET, "/card/poster?title=Bye")).await.success();
     send(site.request(other, Method::DELETE, "/photos/poster")).await.success();
     site.cluster.restart(owner).await;
 
     let is_gone = async || {
-        let left: Vec<_> = stored_files(site).into_iter().filter(|path| path.file_stem() == Some(source)).collect();
+        let left: Vec<_> = stored_files(site);
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     };
-    wait::until("the files of the deleted photo to go", TIMEOUT, is_gone).await;
+    wait::until("the variants and cards of the deleted photo to go", TIMEOUT, is_gone).await;
     for node in 0..3 {
         assert_eq!(send(site.variant(node, "w=320,f=auto/photos/poster")).await.status, 404);
     }

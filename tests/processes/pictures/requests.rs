@@ -75,7 +75,8 @@ async fn check_formats(site: &Site) {
         ("sample.jpg", "*/*", "image/jpeg"),
         ("sample.jpg", "image/webp", "image/webp"),
         ("photos/logo", "*/*", "image/png"),
-        ("photos/moving", "image/webp", "image/gif"),
+        ("photos/moving", "image/webp", "image/webp"),
+        ("photos/moving", "*/*", "image/gif"),
     ] {
         let variant = send(site.variant(0, &format!("w=16,f=auto/{source}")).header("accept", accept)).await.success();
         assert_eq!(variant.header("content-type"), expected, "{source} for {accept}");

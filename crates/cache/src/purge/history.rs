@@ -132,7 +132,12 @@ pub struct PurgeMark {
 impl PurgeMark {
     /// Whether a purge since the mark covers this entry. To ask repeatedly, use [`Self::watch`].
     pub fn is_purged(&self, subject: &CacheSubject) -> bool {
-        self.history.latest() > self.position && self.history.find_match(self.position, subject).is_some()
+        self.has_later_purges() && self.history.find_match(self.position, subject).is_some()
+    }
+
+    /// Whether the namespace has had any purge since the mark.
+    pub fn has_later_purges(&self) -> bool {
+        self.history.latest() > self.position
     }
 
     /// Follows the purges since the mark for one entry.

@@ -47,6 +47,9 @@ pub struct PurgeCluster {
 /// The other nodes of a cluster.
 #[async_trait]
 pub trait PurgePeers: Send + Sync {
+    /// Whether the cluster's version has purges. Until then, none is taken, sent or written.
+    fn support_purges(&self) -> bool;
+
     /// All other members, dead or alive.
     fn list(&self) -> Vec<PurgePeer>;
 
@@ -75,8 +78,6 @@ pub enum PeerState {
     Alive,
     /// It is down or cut off.
     Unreachable,
-    /// Its build has no purges. Its upgrade empties its caches.
-    Outdated,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -156,7 +157,7 @@ impl Purges {
         loop {
             let peers = cluster.peers.list();
             self.forget_old(&peers);
-            let pulled = match choose_peer(&peers) {
+            let pulled = match choose_peer(&peers).filter(|_| self.is_supported()) {
                 Some(peer) => self.pull(cluster, peer).await,
                 None => Ok(()),
             };
@@ -225,7 +226,7 @@ impl Purges {
     }
 }
 
-/// A random node, and a living one if possible. `None` if no other node has purges.
+/// A random node, and a living one if possible. `None` if there is no other node.
 fn choose_peer(peers: &[PurgePeer]) -> Option<NodeId> {
     [PeerState::Alive, PeerState::Unreachable].into_iter().find_map(|state| {
         let candidates: Vec<_> = peers.iter().filter(|peer| peer.state == state).collect();

@@ -26,7 +26,7 @@ pub struct PurgeSelection {
 /// A selection that cannot be purged, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct InvalidPurge(String);
+pub struct InvalidPurge(pub(super) String);
 
 /// One item of a purge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -41,6 +41,11 @@ impl PurgedSet {
         self.namespaces.insert(namespace.clone(), purges.filter(is_small));
     }
 
+    /// Whether anything was purged in a namespace.
+    pub fn has_namespace(&self, namespace: &Label) -> bool {
+        self.covers_all || self.namespaces.contains_key(namespace)
+    }
+
     /// Whether an entry must be removed.
     pub fn matches(&self, namespace: &Label, subject: &CacheSubject) -> bool {
         match self.namespaces.get(namespace) {
@@ -111,7 +116,7 @@ impl Purges {
     /// # Errors
     /// The disk's.
     pub async fn save(&self) -> io::Result<()> {
-        let Some(cluster) = &self.cluster else { return Ok(()) };
+        let Some(cluster) = self.cluster.as_ref().filter(|_| self.is_supported()) else { return Ok(()) };
         let wanted = self.position();
         let mut saved = Arc::clone(&self.saved).lock_owned().await;
         let (position, state) = {

@@ -68,6 +68,11 @@ impl CacheSubject {
         Self { entry: Some(name.clone()), ..self.with_url(&name.url) }
     }
 
+    /// Whether it has neither a URL nor a tag.
+    pub fn is_anonymous(&self) -> bool {
+        self.urls.is_empty() && self.tags.is_empty()
+    }
+
     /// Approximate memory in bytes.
     pub fn size(&self) -> usize {
         let tags: usize = self.tags.iter().map(|tag| tag.len() + TEXT_OVERHEAD).sum();

@@ -21,7 +21,9 @@ struct Network {
     running: Mutex<BTreeMap<u64, Arc<Purges>>>,
     /// Nodes that are considered alive, and exchange no messages.
     cut_off: Mutex<Vec<u64>>,
-    outdated: Mutex<Vec<u64>>,
+    /// Nodes that are known to be cut off.
+    unreachable: Mutex<Vec<u64>>,
+    is_before_upgrade: AtomicBool,
     elapsed_ms: AtomicU64,
 }
 
@@ -38,18 +40,22 @@ struct Link {
 
 #[async_trait]
 impl PurgePeers for Link {
+    fn support_purges(&self) -> bool {
+        !self.network.is_before_upgrade.load(Ordering::Relaxed)
+    }
+
     fn list(&self) -> Vec<PurgePeer> {
         let describe = |id| {
             let is_running = self.network.running.lock().contains_key(&id);
             let state = if is_running { PeerState::Alive } else { PeerState::Unreachable };
-            let state = if self.network.outdated.lock().contains(&id) { PeerState::Outdated } else { state };
+            let state = if self.network.unreachable.lock().contains(&id) { PeerState::Unreachable } else { state };
             PurgePeer { id: NodeId(id), name: label(&format!("n{id}")), state }
         };
         (0..3).filter(|id| *id != self.me).map(describe).collect()
     }
 
     async fn send(&self, to: NodeId, message: Bytes) -> Result<Bytes, String> {
-        assert!(!self.network.outdated.lock().contains(&to.0));
+        assert!(self.support_purges());
         let is_cut_off = self.network.cut_off.lock().iter().any(|id| [self.me, to.0].contains(id));
         if is_cut_off {
             return std::future::pending().await;
@@ -240,10 +246,31 @@ async fn a_node_that_cannot_know_what_it_missed_drops_everything() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_whose_disk_fails_or_whose_build_is_older_does_not_confirm() {
+async fn nothing_is_purged_sent_or_written_before_the_cluster_is_upgraded() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = TestCluster { network: Arc::default(), disks: Default::default(), tasks: BTreeMap::new(), dir };
+    cluster.network.is_before_upgrade.store(true, Ordering::Relaxed);
+    for id in 0..3 {
+        cluster.launch(id).await;
+    }
+    sleep(CATCH_UP).await;
+    let entry = watch(&cluster.node(1), "shop/a");
+    let selection = PurgeSelection { urls: vec!["/a".to_owned()], ..PurgeSelection::default() };
+    let refusal = cluster.node(0).purge(&label("shop"), selection).await.unwrap_err();
+    assert!(refusal.to_string().contains("cluster version 10"));
+    assert!(!cluster.file(0).try_exists().unwrap());
+
+    cluster.network.is_before_upgrade.store(false, Ordering::Relaxed);
+    sleep(CATCH_UP).await;
+    assert!(!entry.is_purged(), "the upgrade empties no cache");
+    assert!(purge(&cluster.node(0), "shop/a").await.unconfirmed.is_empty());
+    assert!(entry.is_purged());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_down_or_whose_disk_fails_does_not_confirm() {
     let mut cluster = TestCluster::start().await;
     cluster.kill(2);
-    cluster.network.outdated.lock().push(2);
     cluster.disks[1].is_broken.store(true, Ordering::Relaxed);
     for taken_by in 0..2 {
         assert_eq!(purge(&cluster.node(taken_by), "shop/a").await.unconfirmed, ["n1", "n2"]);
@@ -258,7 +285,7 @@ async fn a_node_whose_disk_fails_or_whose_build_is_older_does_not_confirm() {
 async fn a_flood_is_bounded_and_drops_only_entries_of_its_own_namespace() {
     let cluster = TestCluster::start().await;
     let watches = ENTRIES.map(|entry| watch(&cluster.node(2), entry));
-    cluster.network.outdated.lock().push(2);
+    cluster.network.unreachable.lock().push(2);
     cluster.network.cut_off.lock().push(2);
     let node = cluster.node(0);
     purge(&node, "shop/a").await;
@@ -269,7 +296,7 @@ async fn a_flood_is_bounded_and_drops_only_entries_of_its_own_namespace() {
     assert!((0..2).all(|id| cluster.node(id).journal.lock().bytes() <= NAMESPACE_BYTES + 4_096));
     assert_eq!(cluster.entries(1), ["shop/b", "blog/a"]);
 
-    cluster.network.outdated.lock().clear();
+    cluster.network.unreachable.lock().clear();
     cluster.network.cut_off.lock().clear();
     sleep(CATCH_UP).await;
     assert_eq!(watches.each_ref().map(PurgeWatch::is_purged), [true, true, false]);

@@ -41,7 +41,7 @@ fn describe(namespace: &str, PurgeOutcome { confirmed, unconfirmed }: &PurgeOutc
     }
     format!(
         "purged in namespace {namespace} on {} of {} nodes\nnot confirmed by {}, which may serve the responses until \
-         in contact again or upgraded",
+         in contact again",
         confirmed.len(),
         confirmed.len() + unconfirmed.len(),
         unconfirmed.join(", ")

@@ -50,6 +50,8 @@ pub(super) struct Waiter {
     pub(super) job: Job,
     pub(super) variant: Variant,
     pub(super) original: Option<Bytes>,
+    /// The router sends it to another node if this one is still compiling the component.
+    pub(super) may_move: bool,
     pub(super) reply: oneshot::Sender<Outcome>,
 }
 
@@ -213,9 +215,12 @@ impl SourceTask {
             wants_master: input == Input::Original { wants_master: true } && !outputs.is_empty(),
             outputs,
             is_nested: batch.iter().any(|(_, job)| job.is_nested),
+            may_move: self.waiters.iter().any(|waiter| waiter.may_move),
         };
-        match request.send(&*self.host.parts.worker).await {
+        let sent = self.host.queues.run(namespace, request.send(&*self.host.parts.worker)).await;
+        match sent.unwrap_or_else(|refusal| Err(refusal.into())) {
             Ok(rendered) => self.finish(rendered, input, batch, &mark).await,
+            Err(PictureError::Failed(error)) if error.code == Code::Behind => self.hand_over(error, &batch),
             Err(error) => self.fail(error, &batch),
         }
     }
@@ -255,6 +260,8 @@ impl SourceTask {
         }
         if batch.iter().any(|(_, job)| mark.is_purged(&job.subject)) {
             self.host.parts.store.remove_source(&self.source).await;
+        } else if mark.has_later_purges() {
+            self.host.parts.store.remove_anonymous(&self.source).await;
         }
     }
 
@@ -263,6 +270,18 @@ impl SourceTask {
         let picture = Picture::new(&key, media_type, content);
         self.host.parts.store.put(key, picture.clone(), subject.clone()).await;
         picture
+    }
+
+    /// The requests that cannot go to another node remain, and their next call waits for the compiler.
+    fn hand_over(&mut self, error: InvokeError, batch: &Batch) {
+        let (moving, staying): (VecDeque<_>, _) = self.waiters.drain(..).partition(|waiter| waiter.may_move);
+        self.waiters = staying;
+        if moving.is_empty() {
+            return self.fail(error.into(), batch);
+        }
+        for waiter in moving {
+            waiter.reply.send(Err(error.clone().into())).ok();
+        }
     }
 
     fn fail(&mut self, error: PictureError, batch: &Batch) {

@@ -71,6 +71,12 @@ impl Index {
         sources.into_iter().flat_map(files_of).map(|(key, _)| key.clone()).collect()
     }
 
+    /// The files of the selected sources that no URL or tag stands for.
+    pub(super) fn anonymous_files(&self, is_selected: impl Fn(&SourceKey) -> bool) -> Vec<FileKey> {
+        let files = self.files.iter().filter(|(key, entry)| entry.subject.is_anonymous() && is_selected(&key.source));
+        files.map(|(key, _)| key.clone()).collect()
+    }
+
     /// `is_removed` gets the time of each file's last use.
     pub(super) fn remove_where(&mut self, is_removed: impl Fn(&FileKey, Instant) -> bool) -> Vec<FileKey> {
         let removed = self.files.iter().filter(|(key, entry)| is_removed(key, entry.used));

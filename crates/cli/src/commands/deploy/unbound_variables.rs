@@ -20,7 +20,11 @@ pub(super) fn describe_unbound_variables(spec: &FunctionSpec, code: &LocalArtifa
     }
 
     let is_unbound = |name: &&String| !name.ends_with('*') && !is_bound(spec, &Value::Null, name);
-    let names: Vec<_> = code.variables.iter().filter(is_unbound).cloned().collect();
+    let (pictures, names): (Vec<_>, Vec<_>) =
+        code.variables.iter().filter(is_unbound).cloned().partition(|name| name == Pictures::BINDING);
+    if !pictures.is_empty() && !spec.environment.contains_key(BINDINGS_VARIABLE) {
+        warnings.push("the code reads env.IMAGES, which is not set: add `pictures = true`".to_owned());
+    }
     if !names.is_empty() && !spec.environment.contains_key(BINDINGS_VARIABLE) {
         warnings.push(format!(
             "the code reads variables that are not set: {}. List each that it needs in `environment`, `secrets` or \
