@@ -15,6 +15,7 @@ source "$root/scripts/lib/tools.sh"
 source "$root/scripts/lib/node.sh"
 
 [[ -f /usr/share/fonts/truetype/dejavu/DejaVuSerif.ttf ]] || need_packages "to render text" fonts-dejavu-core
+[[ -f /usr/share/fonts/truetype/noto/NotoColorEmoji.ttf ]] || need_packages "to render emoji" fonts-noto-color-emoji
 use_venv python "$root/tests/programs/python.txt"
 start_node "$binary" --insecure
 # As an ordinary function, with the memory that the built-in one has.

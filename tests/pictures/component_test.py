@@ -2,6 +2,7 @@
 
 import base64
 import io
+import itertools
 import struct
 import sys
 import unittest
@@ -19,6 +20,7 @@ DEJAVU = Path("/usr/share/fonts/truetype/dejavu")
 # The first has no Arabic, and only the last has Chinese.
 SERIF, SANS = ((DEJAVU / name).read_bytes() for name in ("DejaVuSerif.ttf", "DejaVuSans.ttf"))
 CHINESE = (samples.ROOT / "examples/image-service/font/watermark.ttf").read_bytes()
+EMOJI = Path("/usr/share/fonts/truetype/noto/NotoColorEmoji.ttf").read_bytes()
 FORMATS = ("jpeg", "png", "webp", "gif")
 LANCZOS = Image.Resampling.LANCZOS
 
@@ -102,20 +104,44 @@ class Files(Case):
             found = component.picture(source, {"width": 9}, format=kind).convert("RGBA")
             self.assertEqual(found.getchannel("A").getextrema(), (0, 0))
 
-    def test_animations_keep_moving(self) -> None:
+    def test_each_frame_of_an_animation_is_transformed(self) -> None:
+        frames = [photo((120, 80)).rotate(angle) for angle in (0, 90, 180)]
+        box = {"width": 30, "height": 30, "fit": "cover"}
+        for kind, output in itertools.product(("GIF", "WEBP", "PNG"), ("gif", "webp")):
+            with self.subTest(kind=kind, output=output):
+                loop = 2 if kind == "GIF" else 3
+                file = save(frames[0], kind, save_all=True, append_images=frames[1:], duration=[50, 80, 200], loop=loop)
+                found, source = component.picture(file, box, format=output, quality=100), read(file)
+                # GIF does not count the first play.
+                self.assertEqual((found.format, found.info["loop"]), (output.upper(), 2 if output == "gif" else 3))
+                for frame, duration in enumerate((50, 80, 200)):
+                    found.seek(frame)
+                    source.seek(frame)
+                    self.assert_like(found, ImageOps.fit(source.convert("RGB"), (30, 30), LANCZOS), 24)
+                    self.assertEqual(found.info["duration"], duration)
+
+    def test_a_transparent_frame_does_not_show_the_previous_one(self) -> None:
+        frames = [Image.new("RGBA", (16, 16)) for _ in range(2)]
+        for index, frame in enumerate(frames):
+            frame.paste("red", (8 * index, 0, 8 * index + 8, 16))
+        file = save(frames[0], "PNG", save_all=True, append_images=frames[1:])
+        for output in ("gif", "webp"):
+            found = component.picture(file, {"width": 8}, format=output)
+            found.seek(1)
+            alpha = found.convert("RGBA").getchannel("A")
+            self.assertEqual([alpha.getpixel((x, 4)) for x in (0, 7)], [0, 255])
+
+    def test_an_animation_is_copied_made_still_or_refused(self) -> None:
         for kind in ("GIF", "WEBP", "PNG"):
             with self.subTest(kind):
                 file = samples.animation(kind, 3)
-                found, expected = component.picture(file, {"width": 4}, format="webp"), read(file)
-                self.assertEqual((found.format, found.info.get("loop")), (kind, expected.info.get("loop")))
-                for frame in range(3):
-                    found.seek(frame)
-                    expected.seek(frame)
-                    self.assert_like(found, expected, 99)
-                for transform, output in [({}, {"anim": False}), ({"blur": 5}, {}), ({}, {"format": "jpeg"})]:
-                    still = component.picture(file, {"width": 4} | transform, **output)
+                found = component.picture(file, {"width": 400})
+                self.assertEqual((found.format, found.size, getattr(found, "n_frames", 1)), (kind, (8, 8), 3))
+                for output in [{"anim": False}, {"format": "jpeg"}, {"format": "png"}]:
+                    still = component.picture(file, {"width": 4}, **output)
                     self.assertEqual((still.size, getattr(still, "n_frames", 1)), ((4, 4), 1))
                 self.assert_refused("422 damaged", file[:-12])
+        self.assert_refused("413 too_large.*anim=false", samples.animation("GIF", 4), {"width": 4000, "fit": "contain"})
 
     def test_no_metadata_leaves(self) -> None:
         tags = samples.exif(6)
@@ -258,10 +284,27 @@ class Svg(Case):
     def test_each_script_finds_its_font(self) -> None:
         # The ligature in the second word changes the number of glyphs, and no font has the first character.
         named = '<tspan font-family="DejaVu Sans">سلام</tspan> <tspan font-family="WenQuanYi Micro Hei">你好</tspan>'
-        expected = self.text(f"\U0010fffd Hi &amp; {named}", SERIF, SANS, CHINESE)
+        lead = '<tspan font-family="DejaVu Sans">\u200b</tspan>'
+        expected = self.text(f"{lead}\U0010fffd Hi &amp; {named}", SERIF, SANS, CHINESE)
         self.assert_like(self.text("\U0010fffd Hi &amp; سلام 你好", SERIF, SANS, CHINESE), expected, 99)
         for fewer in [(SERIF, SANS), (SERIF, CHINESE)]:
             self.assertLess(psnr(self.text("\U0010fffd Hi &amp; سلام 你好", *fewer), expected), 30)
+
+    def test_no_letter_is_lost_beside_a_ligature_of_another_font(self) -> None:
+        def width(text: str) -> int:
+            box = ImageOps.invert(self.text(f"\U0010fffd|{text}|", SERIF, EMOJI, SANS).convert("L")).getbbox()
+            assert box
+            return box[2]
+
+        flag, family = "\U0001f1ec\U0001f1e7", "\U0001f468\u200d\U0001f469\u200d\U0001f467"
+        for ligatures in (flag, flag * 2, family, "\U0001f44d\U0001f3fd", "سلام"):
+            with self.subTest(ligatures):
+                self.assertGreater(width(ligatures), width("") + 30)
+                self.assertAlmostEqual(width(f"mm{ligatures}mm"), width(ligatures) + width("mmmm") - width(""), delta=3)
+
+    def test_html_is_refused_unless_it_has_a_fallback(self) -> None:
+        self.assert_refused("415 unsupported_format.*foreignObject", svg("<foreignObject/>"))
+        component.picture(svg('<switch><foreignObject/><rect width="9" height="9"/></switch>'))
 
     def test_arabic_letters_are_joined(self) -> None:
         self.assert_like(self.text("سلام", SANS), self.text("\ufeb3\ufefc\ufee1", SANS), 99)

@@ -12,7 +12,8 @@ use moka::sync::Cache;
 use onrush_cache::Purges;
 use onrush_catalog::Catalog;
 use onrush_invoke::{
-    Body, CallTarget, Invocation, Invoke, InvokeError, InvokeFuture, LoadSource, Reached, Reply, announced_length, box_future,
+    Body, CallTarget, Invocation, Invoke, InvokeError, InvokeFuture, LoadSource, Reached, Reply, announced_length,
+    box_future,
 };
 use parking_lot::Mutex;
 use tokio::sync::{

@@ -1,7 +1,9 @@
 //! Makes one output.
 
 use image::{Rgba, RgbaImage, imageops::fast_blur, metadata::Orientation};
-use onrush_picture_files::{Format, Header, LOSSLESS, Pixels, Profile, Size, Window, animation, count_pixels, encode, put_on};
+use onrush_picture_files::{
+    Format, Header, LOSSLESS, Pixels, Profile, Size, Window, animation, count_pixels, encode, put_on,
+};
 
 use crate::{
     error::{Error, Result},

@@ -11,6 +11,14 @@ use skrifa::{FontRef, charmap::Charmap};
 
 use crate::error::{Error, Result};
 
+/// A space without width.
+const PADDING: &str = "\u{200B}";
+
+const JOINER: char = '\u{200D}';
+
+/// Scripts with ligatures come before it, and emoji after it.
+const FIRST_SYMBOL: char = '\u{2000}';
+
 pub struct Fonts {
     database: Arc<Database>,
     resolver: FontdbResolver,
@@ -50,13 +58,19 @@ impl Fonts {
     ///
     /// The renderer gives up on fallbacks where they change the number of glyphs, as in Arabic or Devanagari beside
     /// Latin, and after the first character that no font has.
+    ///
+    /// It shapes a line in the font of its first span, and then replaces the glyphs of the other spans. Where one glyph
+    /// replaces several, it removes a glyph for each byte, and so loses the next letters or panics. Therefore each
+    /// text begins with an invisible span in the font of its script, and emoji get invisible neighbours to lose.
     pub fn name_fallbacks(&self, document: &Document<'_>, tree: &Tree) -> Option<String> {
         let mut missing = BTreeSet::new();
         find_missing(tree.root(), &mut missing);
-        let families: BTreeSet<_> = missing.into_iter().filter_map(|character| self.find_family(character)).collect();
+        let families: BTreeSet<_> = missing.iter().filter_map(|character| self.find_family(*character)).collect();
         if families.is_empty() {
             return None;
         }
+        let mut letters = missing.range(..FIRST_SYMBOL).rev().filter(|character| character.is_alphabetic());
+        let script = letters.find_map(|letter| self.find_family(*letter));
         let source = document.input_text();
         let mut named = String::new();
         let mut copied = 0;
@@ -68,7 +82,13 @@ impl Fonts {
             if range.start >= copied && !source[range.clone()].contains('<') {
                 named += &source[copied..range.start];
                 copied = range.end;
-                self.write_runs(&source[range], &families, &mut named);
+                let text = &source[range];
+                let (spaces, text) = text.split_at(text.len() - text.trim_ascii_start().len());
+                named += spaces;
+                if let Some(family) = script.filter(|_| !text.is_empty()) {
+                    named += &in_family(family, PADDING);
+                }
+                self.write_runs(text, &families, &mut named);
             }
         }
         Some(named + &source[copied..])
@@ -79,13 +99,20 @@ impl Fonts {
         // ASCII may be a part of an escape.
         let choose =
             |character: char| self.find_family(character).filter(|it| !character.is_ascii() && families.contains(it));
-        let characters: Vec<_> = text.chars().map(|character| (character, choose(character))).collect();
-        for run in characters.chunk_by(|one, other| one.1 == other.1) {
-            let text: String = run.iter().map(|(character, _)| character).collect();
-            *xml += &match run[0].1 {
-                Some(family) => format!("<tspan font-family=\"'{family}'\">{text}</tspan>"),
-                None => text,
+        let symbols: Vec<_> =
+            split_symbols(text).into_iter().map(|symbol| (symbol.chars().next().and_then(choose), symbol)).collect();
+        for run in symbols.chunk_by(|one, other| one.0 == other.0) {
+            let Some(family) = run[0].0 else {
+                xml.extend(run.iter().map(|(_, symbol)| symbol.as_str()));
+                continue;
             };
+            let mut padded = String::new();
+            for (_, symbol) in run {
+                // On both sides, because the line may run from right to left.
+                let padding = PADDING.repeat(if symbol.chars().count() > 1 { symbol.len() } else { 0 });
+                padded.extend([padding.as_str(), symbol.as_str(), padding.as_str()]);
+            }
+            *xml += &in_family(family, &padded);
         }
     }
 
@@ -94,6 +121,31 @@ impl Fonts {
         let face = self.database.faces().find(|face| self.database.with_face_data(face.id, has).flatten().is_some())?;
         family(face).filter(|name| !name.contains(['<', '&', '"', '\'']))
     }
+}
+
+fn in_family(family: &str, text: &str) -> String {
+    format!("<tspan font-family=\"'{family}'\">{text}</tspan>")
+}
+
+/// Splits a text into its characters, except that the parts of an emoji stay together.
+fn split_symbols(text: &str) -> Vec<String> {
+    let is_flag_letter = |character: char| matches!(character, '\u{1F1E6}'..='\u{1F1FF}');
+    let mut symbols: Vec<String> = Vec::new();
+    for next in text.chars() {
+        // Variation selectors, skin tones, and the tags of regions' flags.
+        let is_modifier = matches!(next, JOINER | '\u{FE0F}' | '\u{1F3FB}'..='\u{1F3FF}' | '\u{E0020}'..='\u{E007F}');
+        let continues = |last: &str| {
+            let is_half_flag = last.chars().count() == 1 && last.starts_with(is_flag_letter);
+            last.starts_with(|first: char| first >= FIRST_SYMBOL)
+                && !next.is_ascii()
+                && (is_modifier || last.ends_with(JOINER) || (is_half_flag && is_flag_letter(next)))
+        };
+        match symbols.last_mut().filter(|last| continues(last.as_str())) {
+            Some(last) => last.push(next),
+            None => symbols.push(next.to_string()),
+        }
+    }
+    symbols
 }
 
 fn family(face: &FaceInfo) -> Option<&str> {

@@ -42,9 +42,11 @@ pub fn convert<E: From<Error>>(
         profile.convert(&mut pixels, &Profile::default())?;
         if writer.push(change(pixels)?, numerator / denominator.max(1), quality)? > MAX_BYTES {
             let advice = "ask for a smaller size, or for its first frame with anim=false";
-            return Err(
-                Error::TooLarge(format!("the animation would have more than {} MiB: {advice}", MAX_BYTES >> 20)).into(),
-            );
+            return Err(Error::TooLarge(format!(
+                "the animation would have more than {} MiB: {advice}",
+                MAX_BYTES >> 20
+            ))
+            .into());
         }
     }
     Ok(writer.finish()?)
