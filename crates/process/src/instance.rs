@@ -412,7 +412,9 @@ impl ExitWatcher {
             memory_watch::wait_until_above(root, limit, &self.session.running).await;
             Some(limit)
         };
+        let emptied_cache = async { Some(script?.cache.wait_until_emptied().await) };
         tokio::select! {
+            Some(reason) = emptied_cache => reason,
             status = child.wait() => match status {
                 Ok(status) => match (script, self.program.kill_reason()) {
                     (Some(script), reason) if reason.is_some() || is_out_of_heap(status) => script.describe_memory_limit(),

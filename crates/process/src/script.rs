@@ -2,23 +2,17 @@
 //! failures, and says to which call each of its requests and lines belongs. Its side is in `crates/js/library/v8`.
 
 mod call_token; // what a call passes on, as a header
+mod engine_cache; // the bounded folder for compiled code
 mod headers; // the headers between the node and the engine
 mod tagged_log; // lines that name their call
 
-use std::{
-    ffi::OsString,
-    fs::{self, Permissions},
-    io,
-    os::unix::{fs::PermissionsExt as _, process::ExitStatusExt as _},
-    path::PathBuf,
-    process::ExitStatus,
-    time::Duration,
-};
+use std::{ffi::OsString, io, os::unix::process::ExitStatusExt as _, path::PathBuf, process::ExitStatus, time::Duration};
 
 use onrush_types::FunctionSpec;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use self::engine_cache::EngineCache;
 pub(crate) use self::{
     call_token::CallTokens,
     headers::{find_failure, hide_coding, restore_request},
@@ -62,7 +56,7 @@ pub struct ScriptPorts {
 pub(crate) struct PreparedScript {
     pub(crate) program: ScriptProgram,
     pub(crate) tokens: CallTokens,
-    cache: TempDir,
+    pub(crate) cache: EngineCache,
     /// The function's own `memory`.
     memory: u64,
 }
@@ -70,8 +64,7 @@ pub(crate) struct PreparedScript {
 impl PreparedScript {
     /// Blocks.
     pub(crate) fn new(program: ScriptProgram, cache: TempDir, spec: &FunctionSpec) -> io::Result<Self> {
-        // A sandbox may have another user. The folder above keeps other users of the host out.
-        fs::set_permissions(&cache, Permissions::from_mode(0o777))?;
+        let cache = EngineCache::new(cache, program.folder.path())?;
         Ok(Self { program, tokens: CallTokens::new(), cache, memory: spec.limits.memory })
     }
 
