@@ -18,6 +18,19 @@ export { evaluators, namespaces } from "./commonjs.js";
 /** What Deno prints at a higher level goes to standard error. */
 const INFO_LEVEL = 1;
 
+/**
+ * Parts of Deno's errors that mislead here, each with its replacement.
+ * @type {[RegExp, string][]}
+ */
+const MESSAGES = [
+  [/, run again with the --allow-net flag/g, "; list the host in `egress`"],
+  [/, run again with the --allow-\w+ flag/g, ", which scripts do not have"],
+  [
+    /(?<=Error: |BadResource: )(?:Request closed|Cannot read body as underlying resource unavailable)/g,
+    "$&; read the request's body before you return the response",
+  ],
+];
+
 class FixedLengthStream extends identityStreams.FixedLengthStream {
   /** @param {ConstructorParameters<typeof identityStreams.FixedLengthStream>} parameters */
   constructor(...parameters) {
@@ -55,12 +68,18 @@ function defineGlobals() {
 
   const { Console, core } = Deno[Deno.internal];
   /** @type {(text: string, level: number) => void} */
-  const print = (text, level) => {
+  const print = (given, level) => {
+    const text = level > INFO_LEVEL ? explainErrors(given) : given;
     const call = level > INFO_LEVEL ? currentCall() : undefined;
     const line = call ? noteError(call, text) : "";
     core.print(tagLines(line ? `${text}${line}\n` : text), level > INFO_LEVEL);
   };
   Object.assign(console, new Console(print));
+}
+
+/** @param {string} text */
+function explainErrors(text) {
+  return MESSAGES.reduce((result, [pattern, replacement]) => result.replace(pattern, replacement), text);
 }
 
 function handleEvents() {

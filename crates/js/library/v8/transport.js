@@ -65,9 +65,7 @@ export async function fetch(input, init = undefined) {
   }
   offerCodings(headers);
   declareLength(headers, init?.body);
-  // As on Workers, the call's own request has `redirect: "manual"`. Deno gives it no such option.
-  const isOwn = init?.redirect === undefined && [input, init].some((it) => it instanceof Request && !it.redirect);
-  return await own(transmit(request, isOwn ? "manual" : request.redirect).then((raw) => decode(raw, false)));
+  return await own(transmit(request, request.redirect).then((raw) => decode(raw, false)));
 }
 
 function ownUrl() {

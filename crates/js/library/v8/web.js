@@ -21,3 +21,22 @@ Object.defineProperty(ReadableStreamBYOBReader.prototype, "readAtLeast", {
   writable: true,
   configurable: true,
 });
+
+// An extension of Workers.
+Object.defineProperty(SubtleCrypto.prototype, "timingSafeEqual", {
+  /** @type {(left: BufferSource, right: BufferSource) => boolean} */
+  value(left, right) {
+    if (left.byteLength !== right.byteLength) throw new TypeError("the buffers must have the same length");
+    return Reflect.get(globalThis, "process").getBuiltinModule("node:crypto").timingSafeEqual(left, right);
+  },
+  writable: true,
+  configurable: true,
+});
+
+// As on Workers, the call's own request and its copies do not follow redirects. Deno gives them no such option.
+const readRedirect = /** @type {Function} */ (Object.getOwnPropertyDescriptor(Request.prototype, "redirect")?.get);
+Object.defineProperty(Request.prototype, "redirect", {
+  get() {
+    return readRedirect.call(this) ?? "manual";
+  },
+});
