@@ -2,7 +2,7 @@
 
 use std::{
     borrow::Cow,
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
 };
 
 use serde::Serialize;
@@ -34,6 +34,9 @@ struct Artifact<'a> {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_service_worker: bool,
     modules: Vec<BundledModule<'a>>,
+    /// In Base64, by their names. Only the engine `v8` has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files: Option<&'a BTreeMap<String, String>>,
 }
 
 /// Lets a node refuse the artifact for the other engine.
@@ -64,7 +67,11 @@ struct BundledModule<'a> {
     lines: Option<&'a LineMap>,
 }
 
-pub(crate) fn write(modules: &[Module], engine: Engine) -> Result<Vec<u8>, BundleError> {
+pub(crate) fn write(
+    modules: &[Module],
+    files: &BTreeMap<String, String>,
+    engine: Engine,
+) -> Result<Vec<u8>, BundleError> {
     let mut bundled = Vec::new();
     let mut node_views = BTreeSet::new();
     for module in modules {
@@ -82,6 +89,7 @@ pub(crate) fn write(modules: &[Module], engine: Engine) -> Result<Vec<u8>, Bundl
         standard_order: true,
         is_service_worker: is_service_worker(modules),
         modules: bundled,
+        files: Some(files).filter(|files| !files.is_empty()),
     };
     serde_json::to_vec(&artifact).map_err(|error| BundleError(format!("cannot write the bundle: {error}")))
 }

@@ -14,6 +14,9 @@ use crate::{
 pub(crate) const EXAMPLE: &str = r#"export default { fetch: (request) => new Response("hello") }"#;
 const DEFAULT_ENTRIES: [&str; 4] = ["index", "src/index", "main", "src/main"];
 
+/// It has a package.json, but is no project.
+const NITRO_OUTPUT: &str = ".output";
+
 /// Both paths are canonical.
 pub(crate) struct Entry {
     pub(crate) file: PathBuf,
@@ -36,6 +39,7 @@ pub(crate) fn find_entry(source: &Path, resolver: &Resolver) -> Result<Entry, St
     }
 
     let directory = directory_of(&canonical);
+    let directory = directory.ancestors().find(|it| it.ends_with(NITRO_OUTPUT)).map_or(directory, directory_of);
     let root = directory.ancestors().find(|ancestor| ancestor.join("package.json").is_file()).unwrap_or(directory);
     Ok(Entry { root: root.to_owned(), file: canonical })
 }

@@ -13,6 +13,7 @@ use crate::{
     },
     entry::{EXAMPLE, Entry},
     file_kind::{FileKind, is_jsx, is_typescript},
+    file_urls::IncludedFiles,
     names::{FoundFile, Names},
     namespaces,
     options::Build,
@@ -42,6 +43,7 @@ pub(crate) const ENTRY: ModuleId = 0;
 pub(crate) struct Graph {
     pub(crate) modules: Vec<Module>,
     pub(crate) files: BTreeSet<PathBuf>,
+    pub(crate) included: IncludedFiles,
 }
 
 #[derive(Default)]
@@ -109,7 +111,7 @@ pub(crate) fn follow_imports(
         resolver,
         problems,
         names: Names::new(entry.root),
-        graph: Graph { modules: Vec::new(), files: BTreeSet::new() },
+        graph: Graph { modules: Vec::new(), files: BTreeSet::new(), included: IncludedFiles::default() },
         by_path: HashMap::new(),
         source_bytes: 0,
     };
@@ -134,7 +136,9 @@ pub(crate) fn follow_imports(
             }
         }
     }
+    walk.graph.included.free_bytes = MAX_SOURCE_BYTES.saturating_sub(walk.source_bytes);
     for id in 0..walk.graph.modules.len() {
+        walk.include_files(id);
         walk.provide_namespaces(id);
     }
     Ok(walk.graph)
@@ -179,6 +183,14 @@ impl Walk<'_> {
         Ok(())
     }
 
+    fn include_files(&mut self, id: ModuleId) {
+        let edits = self.graph.included.include(&self.graph.modules[id], self.build, self.problems);
+        if !edits.is_empty() {
+            self.graph.modules[id].compiled.scan.edits.extend(edits);
+            self.apply_edits(id);
+        }
+    }
+
     /// Needs the format of each module that this one imports.
     fn provide_namespaces(&mut self, id: ModuleId) {
         let found = namespaces::find_namespaces(&self.graph.modules[id], &self.graph.modules);
@@ -189,9 +201,12 @@ impl Walk<'_> {
             let provider = known.map_or_else(|| self.add_module(key, provider), Target::Module);
             namespaces::redirect(&mut self.graph.modules[id], index, provider);
         }
-        if found.is_empty() {
-            return;
+        if !found.is_empty() {
+            self.apply_edits(id);
         }
+    }
+
+    fn apply_edits(&mut self, id: ModuleId) {
         let mut compiled = std::mem::take(&mut self.graph.modules[id].compiled);
         let edited =
             with_script(&self.graph.modules[id], self.build, self.resolver, |it| edit_script(it, &mut compiled));

@@ -8,6 +8,7 @@ mod bundle_parts; // the artifact, with its handlers and variables
 mod compile; // one file to JavaScript
 mod entry; // the first module of a project
 mod file_kind; // what an extension means
+mod file_urls; // files that code names by their URL
 mod graph; // follows the imports
 mod lines; // generated positions to source lines
 mod link; // imported names against exported names

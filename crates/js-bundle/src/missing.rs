@@ -38,6 +38,7 @@ impl MissingGlobal {
 
 const CHANNEL_ADVICE: &str = "hand clients to a channel, with `channels` in the manifest";
 const HANDLER_ADVICE: &str = "export an object with `fetch`, whose second argument has the variables";
+const FILE_ADVICE: &str = "a script has no folder; import the file that it needs";
 const BROWSER_ADVICE: &str = "it belongs in code for the browser";
 
 static MISSING_GLOBALS: &[MissingGlobal] = &[
@@ -63,6 +64,8 @@ static MISSING_GLOBALS: &[MissingGlobal] = &[
     in_own_code("Deno", HANDLER_ADVICE),
     in_own_code("Bun", HANDLER_ADVICE),
     in_own_code("Netlify", HANDLER_ADVICE),
+    in_own_code("__dirname", FILE_ADVICE),
+    in_own_code("__filename", FILE_ADVICE),
     in_own_code("document", BROWSER_ADVICE),
     in_own_code("localStorage", BROWSER_ADVICE),
 ];

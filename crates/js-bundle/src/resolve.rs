@@ -115,7 +115,9 @@ impl Resolver {
     }
 
     fn resolve_bare(&self, directory: &Path, specifier: &str, syntax: Syntax) -> Resolved {
-        if is_engine_module(specifier) {
+        // A finished build imports only these, and may lack what the project's tsconfig.json extends.
+        let is_of_node = self.engine == Engine::V8 && specifier.starts_with("node:") && is_v8_module(specifier);
+        if is_engine_module(specifier) || is_of_node {
             return Ok(Resolution::Engine(specifier.to_owned()));
         }
         for candidate in self.tsconfig(directory)?.candidates(specifier) {

@@ -33,6 +33,8 @@ pub(crate) struct Scan {
     /// Whether the code mentions CommonJS's `module` or `exports`.
     pub(crate) uses_commonjs_exports: bool,
     pub(crate) computed_requests: Vec<ComputedRequest>,
+    /// The relative paths in `new URL(PATH, import.meta.url)`.
+    pub(crate) file_urls: Vec<(String, Span)>,
     pub(crate) features: Features,
     pub(crate) unsupported: Vec<UnsupportedSyntax>,
     pub(crate) edits: Vec<Edit>,

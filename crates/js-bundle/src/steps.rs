@@ -13,6 +13,9 @@ use crate::{
 /// Finding the line of each one scans the file.
 const MAX_HANDLERS: usize = 64;
 
+/// A variable with one of these in its name is probably no switch of a library.
+const CREDENTIAL_WORDS: [&str; 5] = ["DATABASE", "KEY", "PASS", "SECRET", "TOKEN"];
+
 pub(crate) fn build(source: &Path, options: &BundleOptions, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> {
     check_definitions(&options.rules.define).map_err(BundleError)?;
     let attempt = |engine, problems: &mut Problems| {
@@ -48,17 +51,30 @@ fn build_for(
 
     let warnings = problems.take_warnings()?;
     graph.files.extend(resolver.config_files());
+    graph.files.extend(graph.included.names.keys().cloned());
     let handlers = list_handlers(&graph.modules[graph::ENTRY]);
-    let variables = list_variables(&graph.modules);
+    let variables = list_variables(&graph.modules, |module| !module.is_package);
+    let mut optional_variables = &variables - &list_variables(&graph.modules, graph::Module::is_authored);
+    optional_variables.retain(|name| !CREDENTIAL_WORDS.iter().any(|word| name.contains(word)));
     let origin_fetch = find_origin_fetch(&graph.modules);
-    let bytes = artifact::write(&graph.modules, build.engine)?;
+    let bytes = artifact::write(&graph.modules, &graph.included.contents, build.engine)?;
     let files = graph.files.into_iter().collect();
-    Ok(Bundle { bytes, engine: build.engine, why_v8: None, files, warnings, handlers, variables, origin_fetch })
+    Ok(Bundle {
+        bytes,
+        engine: build.engine,
+        why_v8: None,
+        files,
+        warnings,
+        handlers,
+        variables,
+        optional_variables,
+        origin_fetch,
+    })
 }
 
-fn list_variables(modules: &[graph::Module]) -> BTreeSet<String> {
+fn list_variables(modules: &[graph::Module], is_own: fn(&graph::Module) -> bool) -> BTreeSet<String> {
     let has_globals = link::is_service_worker(modules);
-    let own_code = modules.iter().filter(|module| !module.is_package).map(|module| &module.compiled.scan.features);
+    let own_code = modules.iter().filter(|module| is_own(module)).map(|module| &module.compiled.scan.features);
     let computes_names = own_code.clone().any(|features| features.computes_variable);
 
     let mut variables = BTreeSet::new();
@@ -76,7 +92,7 @@ fn list_variables(modules: &[graph::Module]) -> BTreeSet<String> {
 }
 
 fn find_origin_fetch(modules: &[graph::Module]) -> Option<String> {
-    let mut own_code = modules.iter().filter(|module| !module.is_package);
+    let mut own_code = modules.iter().filter(|module| module.is_authored());
     own_code.find_map(|module| Some(module.file().locate(module.compiled.scan.features.origin_fetch?)))
 }
 

@@ -6,7 +6,9 @@ mod engine_cache; // the bounded folder for compiled code
 mod headers; // the headers between the node and the engine
 mod tagged_log; // lines that name their call
 
-use std::{ffi::OsString, io, os::unix::process::ExitStatusExt as _, path::PathBuf, process::ExitStatus, time::Duration};
+use std::{
+    ffi::OsString, io, os::unix::process::ExitStatusExt as _, path::PathBuf, process::ExitStatus, time::Duration,
+};
 
 use onrush_types::FunctionSpec;
 use rustix::process::Signal;

@@ -58,6 +58,8 @@ pub struct LocalArtifact {
     pub handlers: Vec<Handler>,
     /// What a bundle reads from `env`.
     pub variables: BTreeSet<String>,
+    /// Those that it can probably do without.
+    pub optional_variables: BTreeSet<String>,
     /// Where a bundle passes its request on to an origin server.
     pub origin_fetch: Option<String>,
 }
@@ -109,13 +111,14 @@ pub fn bundle(path: &Path, options: &BundleOptions, report: Report<'_>) -> Resul
     bundle.warnings.iter().for_each(|warning| report(Note::Warning(warning.to_string())));
     inspection::check_imports(path, &bundle.files, report);
     let engine = if bundle.engine == Engine::V8 { ScriptEngine::V8 } else { ScriptEngine::Snapshot };
-    let Bundle { bytes, why_v8, files, handlers, variables, origin_fetch, .. } = bundle;
+    let Bundle { bytes, why_v8, files, handlers, variables, optional_variables, origin_fetch, .. } = bundle;
     Ok(LocalArtifact {
         sources: files,
         engine,
         why_v8,
         handlers,
         variables,
+        optional_variables,
         origin_fetch,
         ..LocalArtifact::new(path, bytes)?
     })
@@ -181,6 +184,7 @@ impl LocalArtifact {
             why_v8: None,
             handlers: Vec::new(),
             variables: BTreeSet::new(),
+            optional_variables: BTreeSet::new(),
             origin_fetch: None,
         }
     }

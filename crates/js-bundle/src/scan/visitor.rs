@@ -138,6 +138,17 @@ impl<'s> Scanner<'s> {
         is_incoming && self.is_global(&call.callee, "fetch")
     }
 
+    fn scan_file_url(&mut self, new: &NewExpression<'_>) {
+        let [url, base] = &new.arguments[..] else { return };
+        let (Some(url), Some(base)) = (url.as_expression(), base.as_expression()) else { return };
+        let Some(path) = string_value(url).and_then(|text| text.split(['?', '#']).next()) else { return };
+        let is_relative = !path.is_empty() && !path.starts_with('/') && !path.contains(':');
+        let is_own_url = matches!(object_of(base, "url"), Some(Expression::ImportMeta(_)));
+        if is_relative && is_own_url && self.is_global(&new.callee, "URL") {
+            self.scan.file_urls.push((path.to_owned(), url.span()));
+        }
+    }
+
     fn is_node_env(&self, expression: &Expression<'_>) -> bool {
         let process = object_of(expression, "NODE_ENV").and_then(|env| object_of(env, "env"));
         self.is_package
@@ -198,8 +209,9 @@ impl<'a> Visit<'a> for Scanner<'_> {
         }
         self.scan.uses_commonjs_exports |= matches!(identifier.name.as_str(), "module" | "exports");
         self.scan.features.note_global(identifier.name.as_str());
+        let is_provided = !self.is_es_module && matches!(identifier.name.as_str(), "__dirname" | "__filename");
         // Lowered decorators mention types, without a position.
-        if !identifier.span.is_empty() {
+        if !is_provided && !identifier.span.is_empty() {
             self.note_use(identifier.name.as_str(), identifier.span.start);
         }
     }
@@ -226,6 +238,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
 
     /// A member of `Intl` is used by `new`. Any other mention tests for it.
     fn visit_new_expression(&mut self, new: &NewExpression<'a>) {
+        self.scan_file_url(new);
         self.scan_locale(&new.callee, &new.arguments);
         let Some(name) = new.callee.as_member_expression().and_then(|member| self.intl_member(member)) else {
             return walk::walk_new_expression(self, new);

@@ -157,3 +157,44 @@ fn the_output_of_a_build_gets_no_remarks_about_code_for_browsers() {
     project.write(".output/chunk.js", "export default (request, url) => [document.title, request.cf, import(url)]");
     assert_eq!(project.bundle().warnings, [""; 0]);
 }
+
+#[test]
+fn a_build_is_not_asked_for_the_switches_of_its_libraries() {
+    let entry = "import 'node:stream'; import '../../own.js';
+        export default (request, env) => [document.title, fetch(request), env.TSS_SHELL, env.API_KEY, env.MODE]";
+    let project = Project::new(&[
+        (".output/server/index.mjs", entry),
+        (".output/package.json", "{}"),
+        ("own.js", "process.env.MODE"),
+        ("tsconfig.json", r#"{ "extends": "./.nuxt/tsconfig.json" }"#),
+    ]);
+    let bundle = project.on(Some(Engine::V8)).bundle();
+    assert!(bundle.warnings.is_empty() && bundle.origin_fetch.is_none(), "{:?}", bundle.warnings);
+    assert_eq!(Vec::from_iter(bundle.variables), ["API_KEY", "MODE", "TSS_SHELL"]);
+    assert_eq!(Vec::from_iter(bundle.optional_variables), ["TSS_SHELL"]);
+}
+
+#[test]
+fn a_file_that_is_named_by_its_url_is_included_or_reported() {
+    let entry = "export default () => [new URL('./a.ttf?v=1', import.meta.url), new URL('a.ttf', import.meta.url),
+        new URL('./none.png', import.meta.url),
+        new URL('./.env', import.meta.url), new URL('.', import.meta.url), new URL('./a.ttf', 'https://a.example')]";
+    let project = Project::new(&[("index.ts", entry), ("a.ttf", "abc"), (".env", "A=1")]);
+    assert_contains(&project.bundle().warnings[0], &["index.ts:1:", "the snapshot engine has no files"]);
+    assert!(project.artifact().get("files").is_none());
+
+    let project = project.on(Some(Engine::V8));
+    assert_eq!(project.artifact()["files"], json!({ "file0.ttf": "YWJj" }));
+    assert_eq!(project.code("index.ts").matches("./file0.ttf").count(), 2);
+    let bundle = project.bundle();
+    assert!(bundle.files.contains(&project.path("a.ttf")));
+    assert_eq!(bundle.warnings.len(), 1, "{:?}", bundle.warnings);
+    assert_contains(&bundle.warnings[0], &["index.ts:2:", "\"./none.png\" is not part of the deploy"]);
+}
+
+#[test]
+fn only_commonjs_has_a_dirname() {
+    let entry = "import './a.cjs';\nexport default () => __dirname";
+    let warnings = Project::new(&[("index.js", entry), ("a.cjs", "exports.a = __filename")]).bundle().warnings;
+    assert!(warnings.len() == 1 && warnings[0].contains("index.js:2:22"), "{warnings:?}");
+}

@@ -1,6 +1,6 @@
 //! Reads the artifact of a script. `library/runtime/bundle.js` defines its format.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use onrush_types::ScriptEngine;
 use serde::Deserialize;
@@ -22,6 +22,8 @@ pub(super) struct Bundle {
     entry: String,
     pub(super) is_service_worker: bool,
     pub(super) modules: Vec<BundledModule>,
+    /// In Base64, by the names with which modules read them.
+    pub(super) files: BTreeMap<String, String>,
     #[serde(skip)]
     numbers: HashMap<String, usize>,
 }
@@ -63,6 +65,10 @@ impl Bundle {
             return Err(format!("{reason}, which the engine v8 lacks: set engine = \"snapshot\""));
         }
 
+        if let Some(name) = bundle.files.keys().find(|name| !is_file_name(name)) {
+            return Err(format!("the bundle is damaged: it has a file {name:?}"));
+        }
+
         bundle.numbers = bundle.modules.iter().enumerate().map(|(number, it)| (it.name.clone(), number)).collect();
         if !bundle.numbers.contains_key(&bundle.entry) {
             return Err(format!("the bundle has no module {}", bundle.entry));
@@ -102,4 +108,9 @@ impl BundledModule {
     pub(super) fn all_imports(&self) -> impl Iterator<Item = &Link> {
         self.imports.iter().chain(&self.dynamic_imports)
     }
+}
+
+/// Whether it is like `file0.ttf`, and thus neither a path nor the name of a module's file.
+fn is_file_name(name: &str) -> bool {
+    name.starts_with("file") && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '.')
 }

@@ -7,6 +7,7 @@
 //! | `N.cjs` | a CommonJS module, as JSON for `library/v8/commonjs.js` |
 //! | `N.eval.mjs` | evaluates it, if it has `import()`, which is then resolved as from this file |
 //! | `N.map` | its name and source lines, for stack traces |
+//! | `fileN.*` | a file that a module names by its URL |
 
 use std::{
     borrow::Cow,
@@ -16,6 +17,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
 use super::bundle::{Bundle, BundledModule};
@@ -79,6 +81,9 @@ pub(super) fn write_program(root: &Path, bundle: &Bundle, settings: &str) -> io:
     }
     write(IMPORT_MAP, &program.import_map().to_string())?;
     write(MAIN_MODULE, &program.main_module(settings))?;
+    for (name, content) in &bundle.files {
+        writer.write(&format!("{folder}/{name}"), STANDARD.decode(content).map_err(io::Error::other)?)?;
+    }
     Ok(folder)
 }
 
@@ -89,7 +94,7 @@ struct FileWriter<'a> {
 }
 
 impl FileWriter<'_> {
-    fn write(&mut self, name: &str, content: &str) -> io::Result<()> {
+    fn write(&mut self, name: &str, content: impl AsRef<[u8]>) -> io::Result<()> {
         for (end, _) in name.match_indices('/') {
             let folder = self.root.join(&name[..end]);
             if self.folders.insert(folder.clone()) {

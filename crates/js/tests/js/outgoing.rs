@@ -18,6 +18,7 @@ on_both_engines! {
     the_work_of_wait_until_continues_after_the_client_has_left,
     a_body_that_is_passed_on_keeps_its_length,
     a_forwarded_request_without_a_body_is_not_chunked,
+    a_forwarded_request_does_not_follow_redirects,
     a_host_outside_of_egress_is_denied,
 }
 
@@ -167,6 +168,23 @@ async fn a_forwarded_request_without_a_body_is_not_chunked(engine: ScriptEngine)
     fixture_with_egress(&origin).using(engine).deploy(&source).await.call(request).await.unwrap();
     assert_eq!(requests.recv().await.unwrap(), "DELETE /a HTTP/1.1");
     assert_eq!(requests.try_recv().ok(), None);
+}
+
+async fn a_forwarded_request_does_not_follow_redirects(engine: ScriptEngine) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let origin = format!("http://{}", listener.local_addr().unwrap());
+    let source = format!("export default (request) => fetch(new Request('{origin}/login', request))");
+    let function = fixture_with_egress(&origin).using(engine).deploy(&source).await;
+    tokio::spawn(async move {
+        let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+        let mut lines = BufReader::new(reader).lines();
+        while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+        let head = "HTTP/1.1 302 Found\r\nlocation: /\r\nset-cookie: a=1\r\ncontent-length: 0\r\n\r\n";
+        writer.write_all(head.as_bytes()).await.unwrap();
+    });
+    let response = function.get("/").await.unwrap();
+    assert_eq!(response.status(), 302);
+    assert_eq!(response.headers()["set-cookie"], "a=1");
 }
 
 async fn a_host_outside_of_egress_is_denied(engine: ScriptEngine) {

@@ -32,6 +32,15 @@ async fn it_has_the_modules_of_node_webassembly_and_all_locales() {
 }
 
 #[tokio::test]
+async fn it_compares_in_constant_time_as_workers_do() {
+    let Some(fixture) = fixture() else { return };
+    let source = "
+        const equal = (byte) => crypto.subtle.timingSafeEqual(new ArrayBuffer(1), Uint8Array.of(byte));
+        export default () => Response.json([equal(0), equal(1)]);";
+    assert_eq!(fixture.deploy(source).await.text("/").await, "[true,false]");
+}
+
+#[tokio::test]
 async fn concurrent_calls_share_variables_and_keep_their_own_lines() {
     let Some(fixture) = fixture() else { return };
     let source = "
@@ -82,6 +91,38 @@ async fn specifiers_that_are_equal_as_urls_keep_their_modules() {
     }
     let function = fixture.deploy("export { default } from './a/b/c/d/e/app.js'").await;
     assert_eq!(function.text("/").await, "[1,2,true,3,[4]]");
+}
+
+#[tokio::test]
+async fn a_module_reads_the_files_that_it_names_by_their_url() {
+    let Some(fixture) = fixture() else { return };
+    fixture.write("fonts/a.ttf", "font");
+    fixture.write("empty.wasm", "\0asm\x01\0\0\0");
+    let source = "
+        import { readFileSync } from 'node:fs';
+        const font: URL = new URL('./fonts/a.ttf', import.meta.url);
+        const { instance } = await WebAssembly.instantiateStreaming(fetch(new URL('empty.wasm', import.meta.url)));
+        export default async () => Response.json([
+          await (await fetch(font)).text(), readFileSync(font, 'utf8'), instance.exports,
+        ]);";
+    assert_eq!(fixture.deploy(source).await.text("/").await, r#"["font","font",{}]"#);
+}
+
+#[tokio::test]
+async fn a_script_cannot_fill_the_disk_through_its_engine() {
+    let Some(fixture) = fixture() else { return };
+    let source = "
+        const id = crypto.randomUUID();
+        const fill = `const cache = await caches.open('a');
+          for (let i = 0; i < 60; i++) await cache.put('http://a.example/' + i, new Response(new Uint8Array(1e6)));`;
+        export default (request) => {
+          if (request.url.endsWith('/fill')) new Worker(`data:text/javascript,${encodeURI(fill)}`, { type: 'module' });
+          return new Response(id);
+        };";
+    let function = fixture.deploy_artifact(source.as_bytes()).await.unwrap();
+    let process = function.text("/fill").await;
+    fixture.log.wait_for("made its engine store more than").await;
+    assert_ne!(function.text("/").await, process);
 }
 
 #[tokio::test]
@@ -185,7 +226,12 @@ async fn a_failure_ends_its_call_and_leaves_the_process() {
         assert!(!error.message().contains("password"));
     }
     assert_eq!((function.text("/reject").await, std::fs::read_to_string(file).unwrap()), (process, "hidden".into()));
-    for line in ["TypeError: password", "unhandled rejection: Error: forgotten", "uncaught exception: Error: late"] {
+    for line in [
+        "TypeError: password",
+        "unhandled rejection: Error: forgotten",
+        "uncaught exception: Error: late",
+        "which scripts do not have",
+    ] {
         fixture.log.wait_for(line).await;
     }
 }
@@ -232,6 +278,7 @@ async fn a_script_that_cannot_start_is_refused_with_its_place() {
         ("for (;;);", "its top level did not finish within 2s"),
         (r#"{"onrush-bundle":2}"#, "newer onrush"),
         (r#"{"onrush-bundle":1,"entry":"a"}"#, "has no module a"),
+        (r#"{"onrush-bundle":1,"files":{"file/../a":""}}"#, "it has a file"),
     ] {
         let refusal = fixture.deploy_artifact(artifact.as_bytes()).await.err().unwrap();
         assert!(refusal.contains(reason), "{refusal}");

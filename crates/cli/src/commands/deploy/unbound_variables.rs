@@ -20,8 +20,9 @@ pub(super) fn describe_unbound_variables(spec: &FunctionSpec, code: &LocalArtifa
     }
 
     let is_unbound = |name: &&String| !name.ends_with('*') && !is_bound(spec, &Value::Null, name);
+    let needed = code.variables.difference(&code.optional_variables);
     let (pictures, names): (Vec<_>, Vec<_>) =
-        code.variables.iter().filter(is_unbound).cloned().partition(|name| name == Pictures::BINDING);
+        needed.filter(is_unbound).cloned().partition(|name| name == Pictures::BINDING);
     if !pictures.is_empty() && !spec.environment.contains_key(BINDINGS_VARIABLE) {
         warnings.push("the code reads env.IMAGES, which is not set: add `pictures = true`".to_owned());
     }

@@ -78,6 +78,7 @@ fn bind_to_worker(
     if let Some(why) = take_missing_bindings(&manifest.directory, &mut names) {
         output::print_note(format_args!("warning: {name}: calls that use them fail, because {why}"));
     }
+    names.retain(|name| function.main_file().is_none_or(|code| !code.optional_variables.contains(name)));
     if let Some(first) = names.first() {
         output::print_note(format_args!(
             "warning: {name}: the code reads variables that are not set: {}. For a secret, run \
@@ -85,7 +86,8 @@ fn bind_to_worker(
             output::join_names(&names)
         ));
     }
-    if !patterns.is_empty() {
+    let is_left_out = |it: &Candidate| it.other_user.is_none() && !function.spec.secrets.contains(&it.secret.name);
+    if !patterns.is_empty() && candidates.iter().any(is_left_out) {
         output::print_note(format_args!(
             "note: {name}: the code computes names in `env`. It gets such a secret only if that is listed in \
              {HOW_TO_LIST}"
