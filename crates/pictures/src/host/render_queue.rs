@@ -17,8 +17,8 @@ use onrush_invoke::InvokeError;
 use onrush_types::{Code, Label};
 use tokio::{sync::Semaphore, time::Instant};
 
-/// A card takes two calls, and must be ready within the default timeout of a function.
-const MAX_WAIT: Duration = Duration::from_secs(8);
+/// A result must be ready within the default timeout of a function. A gallery asks for many concurrently.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(16);
 
 /// The estimate before the first call.
 const INITIAL_DURATION: Duration = Duration::from_millis(400);
@@ -51,18 +51,23 @@ impl RenderQueues {
     /// Runs `call` after the earlier ones of its namespace.
     ///
     /// # Errors
-    /// Immediately, if the wait is expected to be too long. The code is not `overloaded`, for which the router would
+    /// Immediately, if the wait is expected to exceed `max_wait`. The code is not `overloaded`, for which the router would
     /// have another node decode the source too.
-    pub(super) async fn run<T>(&self, namespace: &Label, call: impl Future<Output = T>) -> Result<T, InvokeError> {
+    pub(super) async fn run<T>(
+        &self,
+        namespace: &Label,
+        max_wait: Duration,
+        call: impl Future<Output = T>,
+    ) -> Result<T, InvokeError> {
         let queue = self.namespaces.get_with_by_ref(namespace, || {
             let mean_micros = AtomicU64::new(INITIAL_DURATION.as_micros() as u64);
             Arc::new(RenderQueue { permits: Semaphore::new(self.concurrency), calls: Arc::new(()), mean_micros })
         });
         let ticket = Arc::clone(&queue.calls);
         let rounds = (Arc::strong_count(&ticket) - 2) / self.concurrency;
-        if Duration::from_micros(queue.mean_micros.load(Ordering::Relaxed) * rounds as u64) > MAX_WAIT {
+        if Duration::from_micros(queue.mean_micros.load(Ordering::Relaxed) * rounds as u64) > max_wait {
             let error = InvokeError::refused(Code::RateLimited, "too many new pictures are waiting; retry later");
-            return Err(error.retry_after(MAX_WAIT));
+            return Err(error.retry_after(max_wait));
         }
 
         let _permit = queue.permits.acquire().await;
@@ -88,14 +93,14 @@ mod tests {
         let [busy, quiet]: [Label; 2] = ["busy", "quiet"].map(|name| name.parse().unwrap());
         let render = async |namespace: &Label| {
             let started = Instant::now();
-            let is_served = queues.run(namespace, async { sleep(INITIAL_DURATION).await }).await.is_ok();
+            let is_served = queues.run(namespace, MAX_WAIT, async { sleep(INITIAL_DURATION).await }).await.is_ok();
             (is_served, started.elapsed())
         };
 
         for _ in 0..2 {
             let (flood, other) = join(join_all((0..300).map(|_| render(&busy))), render(&quiet)).await;
             assert!(other.0 && other.1 < 2 * INITIAL_DURATION, "{other:?}");
-            assert!((40..=42).contains(&flood.iter().filter(|(is_served, _)| *is_served).count()));
+            assert!((80..=82).contains(&flood.iter().filter(|(is_served, _)| *is_served).count()));
             for (is_served, elapsed) in flood {
                 assert!(if is_served { elapsed < MAX_WAIT + 2 * INITIAL_DURATION } else { elapsed.is_zero() });
             }

@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use super::HostState;
+use super::{HostState, render_queue::MAX_WAIT};
 use crate::{
     component::{RenderRequest, Rendered},
     error::{PictureError, Refusal},
@@ -217,7 +217,9 @@ impl SourceTask {
             is_nested: batch.iter().any(|(_, job)| job.is_nested),
             may_move: self.waiters.iter().any(|waiter| waiter.may_move),
         };
-        let sent = self.host.queues.run(namespace, request.send(&*self.host.parts.worker)).await;
+        // A card takes two calls: one for its photo, and one for the SVG.
+        let max_wait = if request.is_nested { MAX_WAIT / 2 } else { MAX_WAIT };
+        let sent = self.host.queues.run(namespace, max_wait, request.send(&*self.host.parts.worker)).await;
         match sent.unwrap_or_else(|refusal| Err(refusal.into())) {
             Ok(rendered) => self.finish(rendered, input, batch, &mark).await,
             Err(PictureError::Failed(error)) if error.code == Code::Behind => self.hand_over(error, &batch),
