@@ -19,7 +19,7 @@ use tokio::{
 
 /// A log entry costs the replicas as much as several calls of a script, whatever it contains. So the proposal for a hot
 /// key lingers for up to this many additions, and at most this long.
-const FULL_BATCH: usize = 32;
+const FULL_BATCH: usize = 64;
 const MAX_LINGER: Duration = Duration::from_millis(40);
 
 /// Commits writes as one proposal, within a timeout.
