@@ -18,6 +18,9 @@ use crate::{ObjectInfo, ObjectStore, media_type::is_harmless, selection::Selecti
 /// The media type of objects that were stored without one.
 pub(crate) const DEFAULT_TYPE: &str = "application/octet-stream";
 
+/// Tells the sender of a stream how much it has stored.
+const OBJECT_SIZE: HeaderName = HeaderName::from_static("object-size");
+
 /// The response to `GET` or `HEAD`: the object, a part of it, or what its client should know instead.
 pub(crate) async fn object_response(
     store: &dyn ObjectStore,
@@ -57,6 +60,7 @@ pub(crate) fn stored_response(object: &ObjectInfo) -> Response<Body> {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::NO_CONTENT;
     set_header(response.headers_mut(), ETAG, &format!("\"{}\"", object.digest));
+    response.headers_mut().insert(OBJECT_SIZE, object.size.into());
     response
 }
 

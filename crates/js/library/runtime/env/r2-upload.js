@@ -1,9 +1,7 @@
 // `put` and `delete` of a bucket.
 
-import { host } from "../../host.js";
 import { Blob } from "../../web/blob.js";
-import { ReadableStream } from "../../web/streams.js";
-import { checkContent, formatSeconds, isBytes, readOptions, unsupportedError } from "./input.js";
+import { checkContent, formatSeconds, readOptions, unsupportedError } from "./input.js";
 import { discard, expectSuccess, mapConcurrently, send } from "./platform.js";
 import { NO_CUSTOMER_KEYS, objectPath } from "./r2-download.js";
 import { formatCustomMetadata, R2Object, readDigest, toHeaders } from "./r2-object.js";
@@ -19,7 +17,6 @@ import { conditionHeaders, formatChecksums, readHttpMetadata } from "./r2-option
  */
 
 /** @typedef {WriteOptions & import("./r2-options.js").Checksums} PutOptions */
-/** @typedef {{ body: BodyInit, size: number, type: string }} Upload A stream's size grows as it is read. */
 
 /** @type {(keyof PutOptions)[]} */
 const OPTIONS = [
@@ -39,8 +36,6 @@ export const UNSUPPORTED_WRITES = {
   ssecKey: NO_CUSTOMER_KEYS,
 };
 
-const BINARY = "application/octet-stream";
-
 /**
  * Returns null if the condition does not hold.
  * @param {string} store
@@ -59,15 +54,16 @@ export async function putObject(store, key, value, options) {
   const metadata = readHttpMetadata(given.httpMetadata);
   const customMetadata = readCustomMetadata(given.customMetadata ?? {});
 
-  const upload = prepareUpload(value === null ? new Uint8Array() : checkContent(value));
-  const httpMetadata = { ...metadata, contentType: metadata.contentType || upload.type };
+  const body = value === null ? new Uint8Array() : checkContent(value);
+  const httpMetadata = { ...metadata, contentType: metadata.contentType || findType(body) };
   const headers = { ...checks, ...toHeaders(httpMetadata), "custom-metadata": formatCustomMetadata(customMetadata) };
-  const response = await send("PUT", path, { query, headers, body: upload.body });
+  const response = await send("PUT", path, { query, headers, body });
   if (response.status === 412) return discard(response);
 
-  // The response has only the digest, and a second request could describe another writer's object.
-  const digest = readDigest((await expectSuccess(response)).headers);
-  const { size } = upload;
+  // The response has only the digest and the size, and a second request could describe another writer's object.
+  const stored = (await expectSuccess(response)).headers;
+  const digest = readDigest(stored);
+  const size = Number(stored.get("object-size"));
   return new R2Object({ key: String(key), size, digest, uploaded: new Date(), httpMetadata, customMetadata });
 }
 
@@ -93,37 +89,8 @@ function readCustomMetadata(metadata) {
   return Object.fromEntries(Object.entries(metadata).map(([name, value]) => [name, String(value).toWellFormed()]));
 }
 
-/**
- * @param {unknown} content
- * @returns {Upload}
- */
-function prepareUpload(content) {
-  if (typeof content === "string") {
-    return { ...prepareUpload(host.encodeText(content)), type: "text/plain;charset=UTF-8" };
-  }
-  const body = /** @type {BodyInit} */ (content);
-  if (isBytes(content)) return { body, size: content.byteLength, type: BINARY };
-  if (content instanceof Blob) return { body, size: content.size, type: content.type || BINARY };
-  return countStream(/** @type {globalThis.ReadableStream<Uint8Array>} */ (content));
-}
-
-/**
- * @param {globalThis.ReadableStream<Uint8Array>} stream
- * @returns {Upload}
- */
-function countStream(stream) {
-  const reader = stream.getReader();
-  const source = {
-    /** @param {{ enqueue(chunk: Uint8Array): void, close(): void }} controller */
-    async pull(controller) {
-      const { done, value } = await reader.read();
-      if (done) return controller.close();
-      upload.size += value.byteLength;
-      controller.enqueue(value);
-    },
-    cancel: (/** @type {unknown} */ reason) => reader.cancel(reason),
-  };
-  const body = /** @type {BodyInit} */ (/** @type {unknown} */ (new ReadableStream(source)));
-  const upload = { body, size: 0, type: BINARY };
-  return upload;
+/** @param {unknown} content */
+function findType(content) {
+  if (typeof content === "string") return "text/plain;charset=UTF-8";
+  return (content instanceof Blob && content.type) || "application/octet-stream";
 }
