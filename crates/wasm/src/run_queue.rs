@@ -2,7 +2,8 @@
 
 use std::{cell::Cell, time::Duration};
 
-use tokio::{task::yield_now, time::Instant};
+use onrush_invoke::yield_briefly;
+use tokio::time::Instant;
 
 /// A thread whose tasks wait for longer than this has no time to spare. It is CoDel's target.
 const TARGET_DELAY: Duration = Duration::from_millis(5);
@@ -23,7 +24,7 @@ struct FinishedYield {
 /// Lets the thread read its sockets and run its other tasks, and records how long that took.
 pub(crate) async fn yield_to_others() {
     let yielded_at = Instant::now();
-    yield_now().await;
+    yield_briefly().await;
     let resumed_at = Instant::now();
     LAST_YIELD.set(Some(FinishedYield { resumed_at, delay: resumed_at - yielded_at }));
 }
