@@ -65,7 +65,6 @@ pub(crate) struct LogStore<S: StateMachine> {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct WrittenLog {
     pub(crate) vote: Option<Vote>,
-    /// On disk from the next append on.
     pub(crate) committed: Option<LogId>,
     pub(crate) purged: Option<LogId>,
     /// The last entry, or the last purged one if there is none.
@@ -145,7 +144,7 @@ impl<S: StateMachine> LogStore<S> {
         let mut next = self.written.clone();
         let disk = self.disk.clone();
         let write = move || {
-            let mut changes = Vec::with_capacity(entries.len() + 1);
+            let mut changes = Vec::with_capacity(entries.len());
             let mut recent = Vec::with_capacity(entries.len());
             for entry in entries {
                 let (row, link) = log_chain::encode_row::<S>(&entry, next.link);
@@ -154,10 +153,6 @@ impl<S: StateMachine> LogStore<S> {
                 next.link = link;
                 recent.push(SizedEntry { entry, bytes: to_u64(row.len()) });
                 changes.push(RowChange::Put(Table::Log, key, row));
-            }
-            if let Some(id) = next.committed {
-                let stored = encode_stored(ClusterVersion::FIRST, &id.to_message());
-                changes.push(RowChange::Put(Table::Meta, COMMITTED_KEY.to_vec(), stored));
             }
             let watermark = next.next_watermark();
             disk.rows.write(changes, Durability::Synced)?;
@@ -277,10 +272,16 @@ impl<S: StateMachine> RaftLogStorage<TypeConfig<S>> for LogStore<S> {
         Ok(self.written.vote)
     }
 
-    /// Only a hint for the next start, so it is written with the next entries. A write of its own would cost each
-    /// entry another hand-over to the log's thread, and a power cut would still lose it.
+    /// Only a hint for the next start, so it is not synced. It cannot reach the disk before the entries that it refers
+    /// to.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        self.written.committed = committed.or(self.written.committed);
+        let Some(id) = committed else { return Ok(()) };
+        let stored = encode_stored(ClusterVersion::FIRST, &id.to_message());
+        let row = RowChange::Put(Table::Meta, COMMITTED_KEY.to_vec(), stored);
+        let disk = self.disk.clone();
+        let write = self.writer.run(move || Ok(disk.rows.write(vec![row], Durability::Ordered)?)).await;
+        write.map_err(|fault| StorageIOError::write(any_error(fault)))?;
+        self.written.committed = committed;
         Ok(())
     }
 

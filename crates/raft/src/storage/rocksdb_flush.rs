@@ -76,12 +76,7 @@ fn write_file(path: &Path, options: &Options, changes: &[Change<'_>]) -> io::Res
     writer.finish().map_err(to_io_error)?;
 
     // The writer evicts its file from the kernel's cache, although the latest rows are the most likely to be read.
-    let mut file = fs::File::open(path)?;
-    match fs::OpenOptions::new().write(true).open("/dev/null") {
-        // Between two files, the kernel reads without a copy.
-        Ok(mut null) => io::copy(&mut file, &mut null).map(drop),
-        Err(_) => io::copy(&mut file, &mut io::sink()).map(drop),
-    }
+    io::copy(&mut fs::File::open(path)?, &mut io::sink()).map(drop)
 }
 
 #[cfg(test)]

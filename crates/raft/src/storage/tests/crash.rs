@@ -186,19 +186,6 @@ async fn a_power_cut_loses_effects_and_applied_index_together() {
 }
 
 #[tokio::test]
-async fn the_committed_index_is_written_with_the_next_entry() {
-    let disk = MemoryDisk::new();
-    let mut storage = open_memory(&disk);
-    commit(&mut storage, vec![blank(0, 0), additions(1, &[1])]).await;
-    storage.log.save_committed(Some(log_id(1, 1))).await.unwrap();
-    commit(&mut storage, vec![additions(2, &[2])]).await;
-    drop(storage);
-    disk.cut_power();
-
-    assert_eq!(open_memory(&disk).log.read_committed().await.unwrap(), Some(log_id(1, 1)));
-}
-
-#[tokio::test]
 async fn a_purge_syncs_the_effects_of_the_purged_entries() {
     let disk = MemoryDisk::new();
     let mut storage = open_memory(&disk);
