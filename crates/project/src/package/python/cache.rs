@@ -69,7 +69,7 @@ impl CacheEntry {
 
     /// A file name that differs if any input differs.
     pub(super) fn key(&self) -> String {
-        self.0.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+        self.name.trim_end_matches(".zip").to_owned()
     }
 
     /// None if the file is missing or damaged.
