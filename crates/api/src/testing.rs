@@ -349,9 +349,8 @@ impl Bench {
             vault: Vault::insecure(),
             authority: is_private.then(authority),
         };
-        let api = Api::new(config, parts);
         Self {
-            api,
+            api: Api::new(config, parts),
             store,
             artifacts,
             keys,

@@ -114,9 +114,7 @@ async fn follow_controls(
         match control.action {
             None => {}
             Some(Action::Input(chunk)) => {
-                if input.as_ref().is_none_or(|input| input.try_send(chunk).is_err()) {
-                    break;
-                }
+                let Some(Ok(())) = input.as_ref().map(|input| input.try_send(chunk)) else { break };
             }
             Some(Action::EndInput(_)) => input = None,
             Some(Action::Stop(_) | Action::Start(_)) => break,

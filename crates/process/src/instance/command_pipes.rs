@@ -78,9 +78,11 @@ impl CommandPipes {
     }
 }
 
+#[allow(unsafe_code, reason = "tokio cannot know that the descriptor is owned")]
 fn register(file: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     rustix::io::ioctl_fionbio(&file, true)?;
-    AsyncFd::new(file)
+    // SAFETY: An `OwnedFd` stays open, and the same descriptor, until it is dropped with the result.
+    Ok(unsafe { AsyncFd::register(file) }?)
 }
 
 /// Ends early if the command closes its input.
