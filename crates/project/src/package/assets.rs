@@ -419,7 +419,8 @@ mod tests {
         let folder =
             folder_with(&["a/.pnpm-BxK3_a9Z.js", "a/.b.js", ".c/d.woff2", ".e/f", ".vite/manifest.json", ".env"]);
         fs::write(folder.path().join(IGNORE_FILE), "!.*").unwrap();
-        let listing = FolderListing::read(&AssetFolder::new(folder.path().to_owned()), None, &drop).ok().unwrap();
+        let listing =
+            FolderListing::read(&AssetFolder::new(folder.path().to_owned()), None, HashSet::new(), &drop).ok().unwrap();
         assert_eq!(listing.hidden, [".c", ".e", "a/.b.js"]);
         assert_eq!(publish(folder.path(), None).unwrap(), ["/a/.pnpm-BxK3_a9Z.js"]);
         fs::write(folder.path().join(IGNORE_FILE), "!/.c\n!.b.js").unwrap();
