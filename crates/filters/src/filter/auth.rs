@@ -79,7 +79,8 @@ impl Filter for AuthFilter {
             default: Some("(none)"),
             meaning: "accepts tokens in `Authorization: Bearer`. `algorithm` is one of HS256, HS384, HS512, RS256, \
                 RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA; the one in the token's header is not \
-                trusted. `key` is the secret (HS, at least 32 bytes) or the public key as PEM; `jwks` is a JWK set \
+                trusted. `key` is the secret (HS, at least 32 bytes) or the public key as PEM \
+                (RSA: at least 2,048 bits); `jwks` is a JWK set \
                 instead. `jwks-url` is not yet available. `issuer` and `audience`, each a string or a list, are \
                 required in the token if they are set here. `exp` is always required and `nbf` is checked, both with \
                 `leeway` (30s)",
