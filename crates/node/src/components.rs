@@ -68,11 +68,10 @@ pub(crate) async fn build_components(
     let path = build_call_path(&base, &context, &runtimes, &artifacts, &assets, &data)?;
     let CallPath { worker, cached_worker, picture_host, router, cached_router, pictures } = path;
     let audit = open_audit_log(&base, &context);
-    let local =
-        context.build_local_control(&base, consensus.clone(), worker.clone(), gossip.clone(), audit.clone(), &data);
+    let local_control = context.build_local_control(&base, &consensus, &worker, &gossip, &audit, &data);
     // Shared, so that a client's request rate applies to the gateway and the API together.
     let authenticator = Arc::new(Authenticator::new(base.settings.issuer.clone()));
-    let control = Arc::new(context.build_cluster_control(&local, &data, &artifacts));
+    let control = Arc::new(context.build_cluster_control(&local_control, &data, &artifacts));
     let api = ApiDependencies {
         store: consensus.clone(),
         artifacts: artifacts.clone(),
@@ -104,7 +103,7 @@ pub(crate) async fn build_components(
     let node = RunningNode {
         api: Api::new(api_config(&base.settings), api),
         gateway: Some(gateway.with_assets(assets.clone()).with_pictures(pictures)),
-        key_sync: local.key_sync.clone(),
+        key_sync: local_control.key_sync.clone(),
         certificates: start_acme(&base, &control, supervisor),
         control,
         base,
@@ -118,7 +117,7 @@ pub(crate) async fn build_components(
         cached_worker,
         picture_host,
     };
-    start_all_tasks(&node, &context, &local, artifacts, assets, supervisor);
+    start_all_tasks(&node, &context, &local_control, artifacts, assets, supervisor);
     Ok(node)
 }
 

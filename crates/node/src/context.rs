@@ -86,24 +86,24 @@ impl NodeContext {
     pub(crate) fn build_local_control(
         &self,
         base: &NodeBase,
-        consensus: Arc<Consensus>,
-        worker: Arc<Worker>,
-        gossip: Arc<GossipHandle>,
-        audit: Arc<AuditLog>,
+        consensus: &Arc<Consensus>,
+        worker: &Arc<Worker>,
+        gossip: &Arc<GossipHandle>,
+        audit: &Arc<AuditLog>,
         data: &FunctionData,
     ) -> Arc<LocalControl> {
         let peers = ControlClient::new(self.connect_peers());
         let key_sync = base.trust.clone().map(|trust| KeySync::new(trust, self.me, self.catalog.clone(), peers));
         Arc::new(LocalControl {
-            consensus,
-            worker,
+            consensus: Arc::clone(consensus),
+            worker: Arc::clone(worker),
             groups: Arc::clone(&data.group_host),
             queue: Arc::clone(&data.calls),
             channels: Arc::clone(&data.channels),
             databases: Arc::clone(&data.databases),
             calls: base.calls.clone(),
-            audit,
-            gossip,
+            audit: Arc::clone(audit),
+            gossip: Arc::clone(gossip),
             health: base.health.clone(),
             watchdog: Arc::clone(&base.watchdog),
             drain_notice: base.settings.tune.node.drain_notice,
