@@ -10,7 +10,9 @@ use image::{
 };
 use libjpeg_turbo_rs::{PixelFormat, Subsampling, compress, compress_raw, encode::pipeline::inject_metadata};
 
-use crate::{Error, Format, Pixels, Profile, Result, Size, Window, count_pixels, is_opaque, webp};
+use crate::{
+    Error, Format, Pixels, Profile, Result, Size, Window, count_pixels, is_opaque, subsampling::to_planes, webp,
+};
 
 /// The quality at which WebP keeps its pixels exactly.
 pub const LOSSLESS: u8 = 100;
@@ -86,19 +88,21 @@ fn into_srgb(pixels: Pixels, profile: &Profile) -> Result<RgbaImage> {
 fn encode_jpeg(pixels: Pixels, icc: Option<&[u8]>, quality: u8) -> libjpeg_turbo_rs::Result<Vec<u8>> {
     let size = pixels.size();
     let (width, height) = (size.0 as usize, size.1 as usize);
-    let file = match pixels {
+    let planes = match pixels {
         Pixels::Rgba(mut pixels) => {
             put_on(&mut pixels, WHITE);
-            let has_full_color = quality >= FULL_COLOR_QUALITY && !is_large(size);
-            let subsampling = if has_full_color { Subsampling::S444 } else { Subsampling::S420 };
-            compress(&pixels, width, height, PixelFormat::Rgba, quality, subsampling)
+            if quality >= FULL_COLOR_QUALITY && !is_large(size) {
+                let file = compress(&pixels, width, height, PixelFormat::Rgba, quality, Subsampling::S444)?;
+                return inject_metadata(&file, icc, None);
+            }
+            to_planes(&pixels)
         }
-        Pixels::Planes(ref planes) => {
-            let widths = planes.each_ref().map(|plane| plane.samples.width() as usize);
-            let heights = planes.each_ref().map(|plane| plane.samples.height() as usize);
-            compress_raw(&pixels.buffers(), &widths, &heights, width, height, quality, Subsampling::S420)
-        }
-    }?;
+        Pixels::Planes(planes) => planes,
+    };
+    let widths = planes.each_ref().map(|plane| plane.samples.width() as usize);
+    let heights = planes.each_ref().map(|plane| plane.samples.height() as usize);
+    let samples = planes.each_ref().map(|plane| &plane.samples.as_raw()[..]);
+    let file = compress_raw(&samples, &widths, &heights, width, height, quality, Subsampling::S420)?;
     inject_metadata(&file, icc, None)
 }
 

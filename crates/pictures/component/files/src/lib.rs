@@ -13,6 +13,7 @@ pub mod orientation;
 mod pixels;
 mod resize;
 mod samples; // converts decoded samples to RGBA
+mod subsampling; // converts RGB to the planes of JPEG
 #[cfg(test)]
 mod test_files;
 mod webp; // encodes lossy WebP

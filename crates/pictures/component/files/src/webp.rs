@@ -11,7 +11,11 @@ use crate::{Error, Pixels, Plane, Result, Size, chunks, count_pixels};
 
 /// It takes half the time of the default method, for files that are 4 % larger. Faster methods ignore that a file has
 /// only 512 KiB for the modes of its blocks, and fail on busy pictures.
-const METHOD: i32 = 2;
+const FAST_METHOD: i32 = 2;
+
+/// Its files are as small as the default method's. Up to this number of pixels, that costs little time.
+const THOROUGH_METHOD: i32 = 3;
+const MAX_THOROUGH_PIXELS: u64 = 500_000;
 
 /// Compressing the transparency of a larger picture would take more memory than the function has.
 const MAX_COMPRESSED_ALPHA_PIXELS: u64 = 16_000_000;
@@ -26,8 +30,8 @@ pub const IS_ANIMATED: u8 = 0x02;
 pub fn encode_lossy(pixels: Pixels, icc: Option<&[u8]>, quality: u8) -> Result<Vec<u8>> {
     let mut config = WebPConfig::new().map_err(|()| wrong_version())?;
     config.quality = quality.into();
-    config.method = METHOD;
     let size = pixels.size();
+    config.method = if count_pixels(size) <= MAX_THOROUGH_PIXELS { THOROUGH_METHOD } else { FAST_METHOD };
     config.alpha_compression = (count_pixels(size) <= MAX_COMPRESSED_ALPHA_PIXELS).into();
     let file = run_encoder(pixels, &config)?;
     Ok(match icc {
