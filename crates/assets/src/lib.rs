@@ -42,5 +42,6 @@ pub use self::{
         ContentHash, KnownArchives, MAX_FILES, MAX_SITE_BYTES, PackError, PackedSite, SitePlan, SiteSource, SourceFile,
     },
     site::RuleError,
+    split::split_within,
     static_runtime::StaticRuntime,
 };

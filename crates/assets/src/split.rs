@@ -34,7 +34,8 @@ pub(crate) fn split_files(files: &[SourceFile]) -> Vec<Range<usize>> {
     }
 }
 
-fn split_within(weights: &[u64], ranks: &[u64], limit: u64) -> Vec<Range<usize>> {
+/// Cuts a list of files into runs of at most `limit`, or of one file. `ranks` are the hashes of their names.
+pub fn split_within(weights: &[u64], ranks: &[u64], limit: u64) -> Vec<Range<usize>> {
     // Cuts by rank alone would leave many slivers on the way to a file that needs a part of its own.
     let is_between_light_files = |at: usize| weights[at - 1].max(weights[at]) <= limit;
 

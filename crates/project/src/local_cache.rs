@@ -10,6 +10,7 @@ use std::{
 };
 
 use onrush_types::{ArtifactRef, Digest};
+use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 
 use crate::find_user_folder;
@@ -52,21 +53,23 @@ impl LocalCache {
         file.persist(folder.join(name)).map(drop).map_err(Into::into)
     }
 
-    /// The artifact that the inputs with the digest `key` have resulted in.
+    /// The artifact that the inputs with the digest `key` have resulted in. `None` also if the record is damaged.
     pub(crate) fn find_id(&self, key: Digest) -> Option<ArtifactRef> {
-        serde_json::from_slice(&fs::read(self.find(&key.to_string())?).ok()?).ok()
+        let record = fs::read_to_string(self.find(&key.to_string())?).ok()?;
+        let mut words = record.split(' ');
+        let id = ArtifactRef { digest: words.next()?.parse().ok()?, size: words.next()?.parse().ok()? };
+        (record == write_record(key, id)).then_some(id)
     }
 
     /// After a failure, the next deploy creates the artifact again.
     pub(crate) fn store_id(&self, key: Digest, id: ArtifactRef) {
-        if let Ok(record) = serde_json::to_vec(&id) {
-            self.store(&key.to_string(), record.as_slice()).ok();
-        }
+        self.store(&key.to_string(), write_record(key, id).as_bytes()).ok();
     }
 
-    pub(crate) fn remove_id(&self, key: Digest) {
-        if let Some(folder) = &self.folder {
-            fs::remove_file(folder.join(key.to_string())).ok();
+    /// Deletes all files.
+    pub(crate) fn clear(&self) {
+        for entry in self.folder.iter().flat_map(fs::read_dir).flatten().flatten() {
+            fs::remove_file(entry.path()).ok();
         }
     }
 
@@ -84,6 +87,12 @@ impl LocalCache {
             }
         }
     }
+}
+
+/// The digest, the size and a checksum, which also covers the key.
+fn write_record(key: Digest, ArtifactRef { digest, size }: ArtifactRef) -> String {
+    let checksum = Digest(Sha256::digest(format!("{key} {digest} {size}")).into());
+    format!("{digest} {size} {checksum}")
 }
 
 #[cfg(test)]
@@ -114,7 +123,10 @@ mod tests {
         let id = ArtifactRef { digest: Digest([2; 32]), size: 3 };
         cache.store_id(key, id);
         assert_eq!(cache.find_id(key), Some(id));
-        fs::write(home.path().join(key.to_string()), "{").unwrap();
-        assert_eq!(cache.find_id(key), None);
+        let record = write_record(key, id);
+        for damaged in [record.replacen('2', "3", 1), record[..66].to_owned(), write_record(Digest([4; 32]), id)] {
+            fs::write(home.path().join(key.to_string()), &damaged).unwrap();
+            assert_eq!(cache.find_id(key), None, "{damaged}");
+        }
     }
 }

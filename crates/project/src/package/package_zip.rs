@@ -104,8 +104,6 @@ pub(crate) struct PackageZip {
     files: Vec<PackageFile>,
     /// `None` if the cache had the digest.
     written: Option<TempPath>,
-    /// Where the cache has it.
-    keys: Vec<Digest>,
     context: Arc<ZipContext>,
 }
 
@@ -121,37 +119,32 @@ impl PackageZip {
     pub(super) fn new(files: Vec<PackageFile>, context: &Arc<ZipContext>) -> io::Result<Self> {
         let cache = &context.cache;
         let stamp_key = hash_stamps(&files, context.listed_at);
-        let mut keys = Vec::from_iter(stamp_key);
         if let Some(id) = stamp_key.and_then(|key| cache.find_id(key)) {
-            return Ok(Self { id, files, written: None, keys, context: Arc::clone(context) });
+            return Ok(Self { id, files, written: None, context: Arc::clone(context) });
         }
 
         // A build or a checkout writes the same content again.
         let content_key = read_files(&files, None)?;
         let (id, written) = match cache.find_id(content_key) {
-            Some(id) => {
-                keys.push(content_key);
-                (id, None)
-            }
+            Some(id) => (id, None),
             None => {
                 // A file may have changed since it was hashed.
                 let WrittenZip { path, id, content_key } = write_zip(&files, context)?;
-                keys.push(content_key);
+                cache.store_id(content_key, id);
                 (id, Some(path))
             }
         };
-        if !files.iter().all(PackageFile::has_same_stamp) {
-            keys.retain(|key| Some(*key) != stamp_key);
+        if let Some(key) = stamp_key.filter(|_| files.iter().all(PackageFile::has_same_stamp)) {
+            cache.store_id(key, id);
         }
-        keys.iter().for_each(|key| cache.store_id(*key, id));
-        Ok(Self { id, files, written, keys, context: Arc::clone(context) })
+        Ok(Self { id, files, written, context: Arc::clone(context) })
     }
 
     /// Writes the zip without asking the cache, so that its files may be deleted afterwards.
     pub(super) fn write(files: Vec<PackageFile>) -> io::Result<Self> {
         let context = ZipContext::new(LocalCache::new(None, 0), SystemTime::UNIX_EPOCH);
         let WrittenZip { path, id, .. } = write_zip(&files, &context)?;
-        Ok(Self { id, files, written: Some(path), keys: Vec::new(), context })
+        Ok(Self { id, files, written: Some(path), context })
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
@@ -171,7 +164,8 @@ impl PackageZip {
             _ => error.into(),
         })?;
         if written.id != self.id {
-            self.keys.iter().for_each(|key| self.context.cache.remove_id(*key));
+            // If another build compresses differently, all records are wrong.
+            self.context.cache.clear();
             return Err(changed(String::new()));
         }
         Ok(File::open(&written.path)?)
@@ -280,13 +274,18 @@ mod tests {
         fs::write(home.path().join("a"), "one").unwrap();
         let first = pack(home.path(), 60);
         assert!(first.written.is_some());
+        // Only the record of the stamps is left.
+        let content_key = read_files(&first.files, None).unwrap();
+        let record = home.path().join("cache").join(content_key.to_string());
+        fs::rename(&record, home.path().join("record")).unwrap();
         let by_stamp = pack(home.path(), 60);
-        assert_eq!((by_stamp.id, by_stamp.written.is_some(), by_stamp.keys.len()), (first.id, false, 1));
+        fs::rename(home.path().join("record"), record).unwrap();
+        assert_eq!((by_stamp.id, by_stamp.written.is_some()), (first.id, false));
 
         fs::write(home.path().join("b"), "one").unwrap();
         fs::rename(home.path().join("b"), home.path().join("a")).unwrap();
         let by_content = pack(home.path(), 60);
-        assert_eq!((by_content.id, by_content.written.is_some(), by_content.keys.len()), (first.id, false, 2));
+        assert_eq!((by_content.id, by_content.written.is_some()), (first.id, false));
         assert_eq!(identify(by_content.open().unwrap()).unwrap(), first.id);
     }
 

@@ -45,19 +45,12 @@ fn split_group(files: Vec<PackageFile>) -> Vec<Vec<PackageFile>> {
     runs.chain(large.into_iter().map(|file| vec![file])).collect()
 }
 
-/// The lengths of the runs. One that is too heavy is cut before the file whose name has the lowest hash.
+/// The lengths of the runs.
 fn cut_runs(files: &[PackageFile], limit: u64) -> Vec<usize> {
+    let weights: Vec<_> = files.iter().map(weight).collect();
     let ranks: Vec<_> = files.iter().map(|file| stable_hash(file.name.bytes())).collect();
-    let mut lengths = Vec::new();
-    let mut pending = Vec::from_iter((!files.is_empty()).then_some(0..files.len()));
-    while let Some(run) = pending.pop() {
-        let is_too_heavy = total_weight(&files[run.clone()]) > limit;
-        match (run.start + 1..run.end).min_by_key(|position| ranks[*position]).filter(|_| is_too_heavy) {
-            Some(cut) => pending.extend([cut..run.end, run.start..cut]),
-            None => lengths.push(run.len()),
-        }
-    }
-    lengths
+    let runs = onrush_assets::split_within(&weights, &ranks, limit);
+    runs.into_iter().map(|run| run.len()).filter(|length| *length > 0).collect()
 }
 
 /// A power of two, so that it rarely changes while a project grows.
