@@ -21,9 +21,7 @@ fn noise(seed: u64, bytes: u64) -> String {
 
 /// A server with 8 MB of modules, which are 4 MB compressed.
 fn write_server(cluster: &Cluster) -> PathBuf {
-    let manifest = "app = 'app'\n[function.app]\nruntime = 'python'\ncommand = 'python3 server.py'\n";
-    let project =
-        write_project(cluster, "app", &[("server.py", SERVER.as_bytes()), ("onrush.toml", manifest.as_bytes())]);
+    let project = write_project(cluster, "app", &[("server.py", SERVER.as_bytes())]);
     for number in 0..80 {
         let text = format!("first{}", noise(number, 100_000));
         write_project(cluster, &format!("app/node_modules/m{number}"), &[("index.js", text.as_bytes())]);
@@ -33,12 +31,18 @@ fn write_server(cluster: &Cluster) -> PathBuf {
     project
 }
 
-/// Releases the project through a node with the cache of `machine`, and returns how many KiB it has uploaded.
-async fn up(cluster: &Cluster, node: usize, machine: &str) -> f64 {
+/// Deploys the server or the script through a node with the cache of `machine`. Returns how many KiB it has uploaded.
+async fn deploy(cluster: &Cluster, node: usize, machine: &str) -> f64 {
     let cache = format!("XDG_CACHE_HOME={}", cluster.root().join(machine).display());
-    let manifest = cluster.root().join("app/onrush.toml").display().to_string();
     let api = cluster.members[node].api();
-    let output = process::run(Path::new("env"), &[&cache, EXE, "--api", &api, "up", "-f", &manifest]).await;
+    let [project, script] = ["app", "app/index.js"].map(|name| cluster.root().join(name).display().to_string());
+    let mut arguments = vec![cache.as_str(), EXE, "--api", &api, "deploy", "app"];
+    if Path::new(&script).is_file() {
+        arguments.extend(["--js", &script]);
+    } else {
+        arguments.extend(["--process", &project, "--runtime", "python", "--command", "python3 server.py"]);
+    }
+    let output = process::run(Path::new("env"), &arguments).await;
     assert_eq!(output.code, 0, "{output:?}");
 
     let read_size = |line: &str| {
@@ -61,17 +65,17 @@ fn edit_module(project: &Path, word: &str) {
 async fn only_the_changed_parts_of_a_package_are_sent() {
     let Some(cluster) = start(3, "").await else { return };
     let project = write_server(&cluster);
-    assert!(up(&cluster, 0, "laptop").await > 4_000.0);
+    assert!(deploy(&cluster, 0, "laptop").await > 4_000.0);
     assert_eq!(evaluate(&cluster, READ_MODULE).await, "first");
-    assert_eq!(up(&cluster, 0, "laptop").await, 0.0);
-    assert_eq!(up(&cluster, 1, "pipeline").await, 0.0);
+    assert_eq!(deploy(&cluster, 0, "laptop").await, 0.0);
+    assert_eq!(deploy(&cluster, 1, "pipeline").await, 0.0);
 
     fs::write(project.join("server.py"), format!("EDITED = 1\n{SERVER}")).unwrap();
-    assert!((0.1..10.0).contains(&up(&cluster, 2, "laptop").await));
+    assert!((0.1..10.0).contains(&deploy(&cluster, 2, "laptop").await));
     assert_eq!(evaluate(&cluster, "result = EDITED").await, "1");
 
     edit_module(&project, "later");
-    assert!((50.0..700.0).contains(&up(&cluster, 0, "laptop").await));
+    assert!((50.0..700.0).contains(&deploy(&cluster, 0, "laptop").await));
     assert_eq!(evaluate(&cluster, READ_MODULE).await, "later");
 
     // It sends the index alone, as the commands of earlier releases do.
@@ -80,19 +84,31 @@ async fn only_the_changed_parts_of_a_package_are_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_release_knows_that_a_package_in_parts_is_unchanged() {
+    let Some(cluster) = start(1, "").await else { return };
+    let manifest = write_server(&cluster).join("onrush.toml");
+    fs::write(&manifest, "[function.app]\nruntime = 'python'\ncommand = 'python3 server.py'\n").unwrap();
+    let up = ["up", "-f", manifest.to_str().unwrap()];
+    cluster.onrush(0, &up).await.success();
+    let plan = cluster.onrush(0, &[&up[..], &["--dry-run"]].concat()).await.success();
+    assert!(plan.contains("everything is up to date") && plan.contains("node_modules/ (files: 81)"), "{plan}");
+    assert!(cluster.onrush(0, &up).await.success().contains("unchanged"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_package_is_one_zip_until_all_nodes_can_read_parts() {
     let Some(mut cluster) = start(1, "[tune.consensus]\nhighest-level = 9\n").await else { return };
     let project = write_server(&cluster);
-    up(&cluster, 0, "laptop").await;
-    assert_eq!(up(&cluster, 0, "laptop").await, 0.0);
+    deploy(&cluster, 0, "laptop").await;
+    assert_eq!(deploy(&cluster, 0, "laptop").await, 0.0);
     edit_module(&project, "later");
-    assert!(up(&cluster, 0, "laptop").await > 4_000.0);
+    assert!(deploy(&cluster, 0, "laptop").await > 4_000.0);
 
     restart_at_newest_level(&mut cluster).await;
     assert_eq!(evaluate(&cluster, READ_MODULE).await, "later");
-    up(&cluster, 0, "laptop").await;
+    deploy(&cluster, 0, "laptop").await;
     edit_module(&project, "third");
-    assert!(up(&cluster, 0, "laptop").await < 700.0);
+    assert!(deploy(&cluster, 0, "laptop").await < 700.0);
 
     assert_eq!(cluster.members[0].terminate().await, 0);
     cluster.restart(0).await;
@@ -106,12 +122,12 @@ async fn what_a_program_without_a_sandbox_writes_does_not_reach_the_next_version
     }
     let cluster = Cluster::start_with(EXE, 1, "process-isolation = \"none\"").await;
     let project = write_server(&cluster);
-    up(&cluster, 0, "laptop").await;
+    deploy(&cluster, 0, "laptop").await;
     let write = "path = 'node_modules/m7/index.js'; os.chmod(path, 0o644); result = open(path, 'w').write('dirty')";
     assert_eq!(evaluate(&cluster, write).await, "5");
 
     fs::write(project.join("server.py"), format!("EDITED = 1\n{SERVER}")).unwrap();
-    up(&cluster, 0, "laptop").await;
+    deploy(&cluster, 0, "laptop").await;
     assert_eq!(evaluate(&cluster, READ_MODULE).await, "first");
 }
 
@@ -119,14 +135,13 @@ async fn what_a_program_without_a_sandbox_writes_does_not_reach_the_next_version
 async fn only_the_changed_parts_of_a_bundle_are_sent() {
     let cluster = Cluster::start(EXE, 1).await;
     let data = format!("export default '{}';", noise(1, 2_000_000));
-    let manifest = "[function.app]\nsource = 'index.js'\nruntime = 'js'\n";
-    write_project(&cluster, "app", &[("data.js", data.as_bytes()), ("onrush.toml", manifest.as_bytes())]);
+    write_project(&cluster, "app", &[("data.js", data.as_bytes())]);
     for (word, sent) in [("first", 1_900.0..2_100.0), ("second", 1.0..600.0), ("second", 0.0..0.001)] {
         let script = format!(
             "import data from './data.js'; export default {{ fetch: () => new Response('{word}' + data.length) }};"
         );
         write_project(&cluster, "app", &[("index.js", script.as_bytes())]);
-        let uploaded = up(&cluster, 0, "laptop").await;
+        let uploaded = deploy(&cluster, 0, "laptop").await;
         assert!(sent.contains(&uploaded), "{word}: {uploaded}");
         assert_eq!(evaluate(&cluster, "").await, format!("{word}2000000"));
     }
