@@ -1,27 +1,12 @@
 //! The deadline of a call. The gateway sets it; every later component can only shorten it (P7).
 
 use std::{
-    cell::Cell,
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
 };
 
 use tokio::time::{Instant, Sleep, sleep_until};
-
-thread_local! {
-    /// Counts the calls of [`yield_briefly`].
-    static BRIEF_YIELDS: Cell<u32> = const { Cell::new(0) };
-}
-
-/// After this many brief yields, bounded work gets its timer anyway.
-const MAX_UNTIMED_YIELDS: u8 = 2;
-
-/// Lets other tasks run. The task continues by itself, so the deadlines that bound it start no timers for this.
-pub async fn yield_briefly() {
-    BRIEF_YIELDS.set(BRIEF_YIELDS.get().wrapping_add(1));
-    tokio::task::yield_now().await;
-}
 
 /// The time by which a call must end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +50,7 @@ impl Deadline {
     /// # Errors
     /// [`DeadlineExceeded`], if `work` did not finish in time.
     pub fn bound<F: Future>(self, work: F) -> impl Future<Output = Result<F::Output, DeadlineExceeded>> {
-        BoundedWork { work, deadline: self.0, untimed_yields: 0, timer: None }
+        BoundedWork { work, deadline: self.0, timer: None }
     }
 }
 
@@ -76,7 +61,6 @@ pin_project_lite::pin_project! {
         #[pin]
         work: F,
         deadline: Instant,
-        untimed_yields: u8,
         #[pin]
         timer: Option<Sleep>,
     }
@@ -87,16 +71,11 @@ impl<F: Future> Future for BoundedWork<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut this = self.project();
-        let yields = BRIEF_YIELDS.get();
         if let Poll::Ready(output) = this.work.poll(cx) {
             return Poll::Ready(Ok(output));
         }
         // The timer starts only when `work` has to wait: it costs more than work that is ready at once.
         if this.timer.is_none() {
-            if BRIEF_YIELDS.get() != yields && *this.untimed_yields < MAX_UNTIMED_YIELDS {
-                *this.untimed_yields += 1;
-                return Poll::Pending;
-            }
             this.timer.set(Some(sleep_until(*this.deadline)));
         }
         this.timer.as_pin_mut().map_or(Poll::Pending, |timer| timer.poll(cx).map(|()| Err(DeadlineExceeded)))
@@ -123,22 +102,5 @@ mod tests {
         assert!(deadline.bound(std::future::pending::<()>()).await.is_err());
         assert_eq!(deadline.bound(async { 1 }).await, Ok(1), "finished work counts even after the deadline");
         assert!(Deadline::after(Duration::MAX).remaining() > Duration::from_secs(86_400));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn work_that_yields_briefly_still_ends_at_its_deadline() {
-        let deadline = Deadline::after(Duration::from_secs(2));
-        let yields_and_waits = async {
-            yield_briefly().await;
-            std::future::pending::<()>().await;
-        };
-        assert!(deadline.bound(yields_and_waits).await.is_err());
-
-        let keeps_yielding = async {
-            for _ in 0..100 {
-                yield_briefly().await;
-            }
-        };
-        assert!(deadline.bound(keeps_yielding).await.is_err());
     }
 }

@@ -29,7 +29,7 @@ pub use self::{
     boxed_future::{InvokeFuture, JoinFuture, box_future},
     byte_range::parse_byte_range,
     contract::{Invoke, LoadProbe, LoadSource},
-    deadline::{Deadline, DeadlineExceeded, yield_briefly},
+    deadline::{Deadline, DeadlineExceeded},
     error::{InvokeError, Reached},
     event::{EVENT_ANSWERED, EVENT_FAILED, EVENT_OUTCOME, EventCall},
     exact_length::announced_length,

@@ -2,8 +2,7 @@
 
 use std::{cell::Cell, time::Duration};
 
-use onrush_invoke::yield_briefly;
-use tokio::time::Instant;
+use tokio::{task::yield_now, time::Instant};
 
 /// A thread whose tasks wait for longer than this has no time to spare. It is CoDel's target.
 const TARGET_DELAY: Duration = Duration::from_millis(5);
@@ -24,7 +23,7 @@ struct FinishedYield {
 /// Lets the thread read its sockets and run its other tasks, and records how long that took.
 pub(crate) async fn yield_to_others() {
     let yielded_at = Instant::now();
-    yield_briefly().await;
+    yield_now().await;
     let resumed_at = Instant::now();
     LAST_YIELD.set(Some(FinishedYield { resumed_at, delay: resumed_at - yielded_at }));
 }
