@@ -13,7 +13,7 @@ Examples:
   onrush top --once                      a table for scripts
   onrush top hello cart.shop -o json     a JSON document every second
 
-Keys: c, e, r, l and n sort by calls, errors, refused calls, latency and name; the arrows scroll;
+Keys: c, e, r, l and n sort by calls, errors, refused calls, latency and name; the arrows scroll; \
 tab switches between functions and routes; q quits.")]
 pub(crate) struct TopArgs {
     /// Only these functions: NAME[.NAMESPACE] [default: those with most calls and most failures in all namespaces]
