@@ -296,7 +296,7 @@ async fn init_and_up_install_the_requirements_and_keep_their_bytecode() {
 
     fs::write(directory.join("requirements.txt"), "--no-index\nabsent\n").unwrap();
     let refused = up().await;
-    assert!(refused.stderr.contains("absent") && refused.stderr.contains("needs a wheel"), "{refused:?}");
+    assert!(refused.stderr.contains("absent") && refused.stderr.contains("has no wheel"), "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -411,7 +411,8 @@ async fn a_large_file_is_read_in_blocks_once_for_all_clients() {
     for response in futures::future::join_all((0..8).map(|_| site.send("/film.mp4"))).await {
         assert!(*response.unwrap().body() == content);
     }
-    assert_eq!(site.store.reads.load(Ordering::SeqCst), 5, "the trailer, the index and three blocks");
+    let reads = site.store.reads.load(Ordering::SeqCst);
+    assert_eq!(reads, 3 * 2 + 3, "trailer and index of the site and of each file's part, and three blocks");
 
     for (start, end) in [(1_048_570, 1_048_580), (1_048_576, 2_097_152), (5, content.len())] {
         let response = site.send(&format!("/film.mp4\nrange: bytes={start}-{}", end - 1)).await.unwrap();

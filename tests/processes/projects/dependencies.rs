@@ -435,7 +435,7 @@ async fn a_release_for_another_python_is_judged_by_the_nodes_version() {
     }
 
     // As a deploy runs pip for a base image with that version.
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/project/src/package/python/pip_for_target.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/project/src/package/python/pip_for_target.py");
     let markers = r#"{"platform_version": "unknown", "python_full_version": "3.98.0", "os_name": "posix"}"#;
     let install = ["install", "--only-binary=:all:", "--python-version=3.98.0", "--target=../installed", "greeter"];
     shop.run(Tools::OnlyPip, &[&["python3", script, markers][..], &install].concat()).await.success();
