@@ -107,10 +107,12 @@ mod tests {
         fs::create_dir(cache.path().join("a")).unwrap();
         let file = fs::File::create(cache.path().join("a/b")).unwrap();
         file.set_len(BASE_BYTES - BLOCK_BYTES).unwrap();
-        assert!(tokio::time::timeout(3 * INTERVAL, cache.wait_until_emptied()).await.is_err());
+        let mut waiting = std::pin::pin!(cache.wait_until_emptied());
+        assert!(tokio::time::timeout(3 * INTERVAL, &mut waiting).await.is_err());
 
         file.set_len(BASE_BYTES).unwrap();
-        let (first, second) = tokio::join!(cache.wait_until_emptied(), cache.wait_until_emptied());
+        let first = cache.wait_until_emptied().await;
+        let second = tokio::time::timeout(3 * INTERVAL, waiting).await.unwrap();
         assert!(first.contains("more than 32 MiB") && first == second, "{first}");
         assert_eq!(fs::read_dir(cache.path()).unwrap().count(), 0);
     }
