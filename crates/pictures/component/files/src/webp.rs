@@ -15,7 +15,7 @@ const FAST_METHOD: i32 = 2;
 
 /// Its files are as small as the default method's. Up to this number of pixels, that costs little time.
 const THOROUGH_METHOD: i32 = 3;
-const MAX_THOROUGH_PIXELS: u64 = 500_000;
+const MAX_THOROUGH_PIXELS: u64 = 1_000_000;
 
 /// Compressing the transparency of a larger picture would take more memory than the function has.
 const MAX_COMPRESSED_ALPHA_PIXELS: u64 = 16_000_000;
