@@ -14,7 +14,7 @@ use crate::{
 pub(crate) const EXAMPLE: &str = r#"export default { fetch: (request) => new Response("hello") }"#;
 const DEFAULT_ENTRIES: [&str; 4] = ["index", "src/index", "main", "src/main"];
 
-/// It has a package.json, but is no project.
+/// It has a package.json, but is not a project.
 const NITRO_OUTPUT: &str = ".output";
 
 /// Both paths are canonical.

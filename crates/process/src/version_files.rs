@@ -43,7 +43,7 @@ pub(crate) struct UnpackFolder {
 #[derive(Default)]
 struct PackageCaches {
     zips: UnpackCache<UnpackedPackage>,
-    /// By the digests of their indexes. They are apart, because having an index is no proof of having its parts: an
+    /// By the digests of their indexes. They are apart, because an index does not prove ownership of its parts: an
     /// index that is deployed in the place of a zip must not lead to them.
     joined: UnpackCache<UnpackedPackage>,
 }
