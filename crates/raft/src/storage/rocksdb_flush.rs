@@ -76,7 +76,8 @@ fn write_file(path: &Path, options: &Options, changes: &[Change<'_>]) -> io::Res
     writer.finish().map_err(to_io_error)?;
 
     // The writer evicts its file from the kernel's cache, although the latest rows are the most likely to be read.
-    io::copy(&mut fs::File::open(path)?, &mut io::sink()).map(drop)
+    // From file to file, the kernel reads them without a copy.
+    io::copy(&mut fs::File::open(path)?, &mut fs::File::options().write(true).open("/dev/null")?).map(drop)
 }
 
 #[cfg(test)]
