@@ -10,8 +10,8 @@ mod environments;
 mod function_calls;
 mod javascript_bindings;
 mod migrations;
+mod parts;
 mod releases;
-mod site_parts;
 mod sql;
 mod waiting_room;
 

@@ -45,7 +45,7 @@ pub(crate) struct ArchiveIndex {
 /// What a part contains.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct PartIndex {
+pub(crate) struct PartFiles {
     pub(crate) files: IndexedFiles,
 }
 

@@ -17,7 +17,7 @@ use onrush_types::{ArtifactRef, Digest};
 
 use crate::{
     IgnoreFile, RuleError, SiteOptions, WrittenArchive,
-    archive::{ArchiveIndex, Extent, IndexedFile, MAX_INDEX_BYTES, PartIndex},
+    archive::{ArchiveIndex, Extent, IndexedFile, MAX_INDEX_BYTES, PartFiles},
     archive_writer::ArchiveWriter,
     redirect_rules::complete_sources,
     site::{ArchiveFiles, Site},
@@ -244,7 +244,7 @@ impl SitePlan {
         if self.parts.len() == 1 {
             writer.finish(&ArchiveIndex { files, ..self.rules.clone() })
         } else {
-            writer.finish(&PartIndex { files })
+            writer.finish(&PartFiles { files })
         }
     }
 }

@@ -3,11 +3,16 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
-use futures::{StreamExt as _, stream};
+use futures::{
+    StreamExt as _,
+    stream::{self, FuturesUnordered},
+};
 use onrush_catalog::{ArtifactError, Inventory, InventoryRequest};
 use onrush_types::{ArtifactRef, Digest, NodeId};
+use tokio::time::timeout;
 
 use crate::{
     members::{Member, MemberStatus},
@@ -19,6 +24,9 @@ use crate::{
 
 /// Concurrent requests for single blobs.
 const CONCURRENT_SIZE_REQUESTS: usize = 16;
+
+/// The copies of a voter that takes longer to report them do not count.
+const VOTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The copies that [`StoreState::confirm_sole_copies`] has verified during the current drain.
 #[derive(Default)]
@@ -61,6 +69,27 @@ impl StoreState {
             return self.take_inventory(request).await;
         }
         self.links.peers.inventory_of(node, request).await
+    }
+
+    /// The blobs that no majority of the voters has, without drained ones. Returns as soon as there are none.
+    pub(crate) async fn find_insecure(&self, blobs: &[ArtifactRef]) -> Vec<ArtifactRef> {
+        let placement = self.placement();
+        let mut responses = FuturesUnordered::new();
+        for voter in placement.members.iter().filter(|member| member.is_voter && member.is_lasting()) {
+            let request = InventoryRequest { blobs: blobs.to_vec(), pull_missing: false };
+            responses.push(timeout(VOTER_TIMEOUT, self.request_inventory(voter.id, request)));
+        }
+
+        let mut copies = vec![0; blobs.len()];
+        while copies.iter().any(|count| *count < placement.quorum)
+            && let Some(response) = responses.next().await
+        {
+            let Ok(Ok(Inventory { is_stored, is_drained: false, .. })) = response else { continue };
+            for (count, is_stored) in copies.iter_mut().zip(is_stored) {
+                *count += usize::from(is_stored);
+            }
+        }
+        blobs.iter().zip(copies).filter(|(_, count)| *count < placement.quorum).map(|(blob, _)| *blob).collect()
     }
 
     /// An inventory does not read the files. So a copy that will be the only one after a drain is verified, and is

@@ -31,7 +31,7 @@ use crate::{
     metrics::CopyMetrics,
     placement::Placement,
     pull::{PullTable, pull},
-    receive::{ReceivedBlob, disk_failed, receive_blob},
+    receive::{ReceivedBlob, access_disk, disk_failed, receive_blob},
     references::FunctionCode,
     repair_queue::RepairQueue,
     secure::{BlobCopies, MAX_STRAGGLERS},
@@ -323,7 +323,20 @@ impl ArtifactStore for LocalArtifactStore {
     }
 
     async fn secure(&self, artifact: ArtifactRef, timeout: Duration) -> Result<Vec<NodeId>, ArtifactError> {
+        let blobs = Arc::clone(&self.state.blobs);
+        if !access_disk(move || blobs.has_file(artifact)).await? {
+            // Otherwise an earlier verification would count for a file that has vanished since.
+            self.state.find_verified(artifact.digest, Duration::ZERO).await?;
+        }
         BlobCopies::create(&self.state, artifact, None, timeout).await.map(BlobCopies::into_nodes)
+    }
+
+    async fn find_insecure(&self, artifacts: Vec<ArtifactRef>) -> Vec<ArtifactRef> {
+        let mut insecure = Vec::new();
+        for batch in artifacts.chunks(InventoryRequest::MAX_BLOBS) {
+            insecure.extend(self.state.find_insecure(batch).await);
+        }
+        insecure
     }
 
     /// The caller reads the file without checksums, so a small one is verified each time. For a large one a recent

@@ -104,6 +104,18 @@ pub trait ArtifactStore: Send + Sync {
     /// [`ArtifactError::Unavailable`] if the majority is not reached in time.
     async fn secure(&self, artifact: ArtifactRef, timeout: Duration) -> Result<Vec<NodeId>, ArtifactError>;
 
+    /// The artifacts for which no majority of the voters reports a file. Unlike [`Self::secure`] it reads no content,
+    /// and does not keep an artifact from being collected.
+    async fn find_insecure(&self, artifacts: Vec<ArtifactRef>) -> Vec<ArtifactRef> {
+        let mut insecure = Vec::new();
+        for artifact in artifacts {
+            if self.local_size(artifact.digest).await != Some(artifact.size) {
+                insecure.push(artifact);
+            }
+        }
+        insecure
+    }
+
     /// The path of a verified local copy, pulled from a peer if there is none.
     ///
     /// # Errors

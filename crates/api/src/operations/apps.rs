@@ -26,7 +26,7 @@ use self::{
 use super::{
     DeployRequest, Deployed, Progress, SetRouteOutcome,
     databases::add_applied,
-    deploy::{apply_file_rules, needs_before_release, reuse_asset_parts, reuse_code_parts},
+    deploy::{apply_file_rules, needs_before_release, reuse_parts},
 };
 use crate::{
     Api, ApiError, Operation,
@@ -101,8 +101,7 @@ impl Api {
         if options.is_dry_run {
             let known = self.catalog(true).await?;
             for (name, spec) in specs {
-                reuse_code_parts(&known, &name, spec);
-                reuse_asset_parts(&known, &name, spec);
+                reuse_parts(&known, &name, spec);
             }
         } else {
             self.admit_code(specs).await?;
@@ -284,6 +283,7 @@ impl Api {
     ) -> Result<Released, ApiError> {
         let seen = self.catalog(false).await?;
         let with_commands = self.prepare_functions(&mut plan, request, &progress).await?;
+        let code = self.keep_code(plan.content.functions.values());
         let commands = Box::pin(self.reserve_commands(&seen, with_commands, &progress)).await?;
         let preview = self.preview_plan(self.catalog(false).await?, &plan, request)?;
         let bindings = &plan.content.bindings;
@@ -298,6 +298,7 @@ impl Api {
         let databases = self.define_for_trials(&preview.before, &plan)?;
         let ran = Box::pin(self.run_before_release(&commands, &databases, &progress)).await;
         ran.map_err(|error| add_applied(error, &applied))?;
+        code.confirm().await.map_err(|error| add_applied(error, &applied))?;
 
         // Ctrl-C, or a cancelled CI job, must not go live.
         if progress.is_abandoned() {

@@ -45,8 +45,7 @@ impl Api {
         // An artifact is read only for its owner.
         self.allow_code(&specs.iter().map(|(_, spec)| &**spec).collect::<Vec<_>>()).await?;
         for (name, spec) in &mut specs {
-            Box::pin(self.add_code_parts(name, spec)).await?;
-            Box::pin(self.add_asset_parts(name, spec)).await?;
+            Box::pin(self.add_parts(name, spec)).await?;
         }
         self.allow_code(&specs.iter().map(|(_, spec)| &**spec).collect::<Vec<_>>()).await
     }

@@ -7,10 +7,10 @@
 //! 5. Commit. After a refusal before this, the artifact store removes the copies.
 //! 6. Wait until the live nodes can run the version.
 
-mod asset_parts; // the parts of a large site
 mod before_release; // the command of a new version
-mod code_parts; // the parts of a large package or bundle
+mod copies; // code is on a majority of the voters at its commit
 mod file_rules; // which programs get a read-only package
+mod parts; // the parts of large code and of large sites
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -28,18 +28,12 @@ use tokio::{sync::mpsc, time::timeout};
 
 pub use self::before_release::BEFORE_RELEASE_STEP;
 use self::before_release::PendingCommands;
-pub(super) use self::{
-    asset_parts::reuse_asset_parts, before_release::needs_before_release, code_parts::reuse_code_parts,
-    file_rules::apply_file_rules,
-};
+pub(super) use self::{before_release::needs_before_release, file_rules::apply_file_rules, parts::reuse_parts};
 use super::apps::check_rollback;
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
 };
-
-/// Copying an artifact may take `secure-timeout` for each this many bytes.
-const BYTES_PER_SECURE_TIMEOUT: u64 = 64 << 20;
 
 /// A request to deploy a new version of a function.
 #[derive(Debug, Clone)]
@@ -160,10 +154,12 @@ impl Api {
                 self.prepare(&deploy, &progress).await?;
             }
             self.secure_code(&deploy, &progress).await?;
+            let code = self.keep_code([&deploy.spec]);
             if has_command {
                 commands = Box::pin(self.reserve_commands(&catalog, vec![deploy.clone()], &progress)).await?;
                 Box::pin(self.run_before_release(&commands, &[], &progress)).await?;
             }
+            code.confirm().await?;
         }
         progress.report("committing", "");
         let command = Command::PutFunction { name: deploy.name.clone(), spec: deploy.spec, expected: deploy.expected };
@@ -195,22 +191,6 @@ impl Api {
                 format!("{node} runs with --process-isolation none and does not restrict programs to their egress");
             progress.report(WARNING_STEP, why);
         }
-    }
-
-    /// Copies all artifacts of a version to a majority of the voters.
-    pub(super) async fn secure_code(&self, deploy: &DeployRequest, progress: &Progress) -> Result<(), ApiError> {
-        progress.report("copying", "to a majority of the voters");
-        let mut artifacts: Vec<_> = deploy.spec.artifacts_without_asset_parts().collect();
-        // Repair keeps the copies of the live version's parts.
-        if let Some(function) = self.catalog(false).await?.functions.get(&deploy.name) {
-            artifacts.retain(|artifact| !function.latest.spec.code_parts.contains(artifact));
-        }
-        artifacts.extend(self.list_new_asset_parts(deploy).await?);
-        for artifact in artifacts {
-            let units = u32::try_from(artifact.size.div_ceil(BYTES_PER_SECURE_TIMEOUT)).unwrap_or(u32::MAX);
-            self.parts.artifacts.secure(artifact, self.config.secure_timeout.saturating_mul(units)).await?;
-        }
-        Ok(())
     }
 
     /// Waits until all live nodes can run the version; names those that cannot.

@@ -10,7 +10,7 @@ use tokio::{sync::SemaphorePermit, task::spawn_blocking};
 
 use super::{ArchiveCache, block_at};
 use crate::{
-    archive::{ArchiveIndex, Extent, MAX_INDEX_BYTES, MAX_PARTS, PartIndex, TRAILER_BYTES, locate_index},
+    archive::{ArchiveIndex, Extent, MAX_INDEX_BYTES, MAX_PARTS, PartFiles, TRAILER_BYTES, locate_index},
     site::{ArchiveFiles, Site},
 };
 
@@ -104,7 +104,7 @@ impl ArchiveCache {
     }
 
     async fn load_part(&self, part: ArtifactRef, extent: Extent) -> Result<Arc<ArchiveFiles>, ArtifactError> {
-        let PartIndex { files } = self.read_index(part, extent).await?;
+        let PartFiles { files } = self.read_index(part, extent).await?;
         check_on_blocking_thread(move || ArchiveFiles::new(part, extent, files)).await.map(Arc::new)
     }
 

@@ -296,6 +296,21 @@ async fn an_artifact_is_secure_on_a_majority_of_the_voters() {
     assert_eq!(fixture.peers.pushes(), [NodeId(2)]);
 }
 
+#[tokio::test]
+async fn only_files_on_a_majority_of_the_voters_count_as_secure() {
+    let fixture = Fixture::new(Config::default()).await;
+    fixture.set_alive(&[1, 2, 3, 4]);
+    let [two, three, learner] = [2, 3, 4].map(|id| fixture.add_peer(id));
+    let mut artifacts = Vec::new();
+    for (content, peer) in [(b"a", two), (b"b", three), (b"c", learner)] {
+        peer.add(content);
+        artifacts.push(fixture.put(content).await.unwrap());
+    }
+    assert_eq!(fixture.store.find_insecure(artifacts.clone()).await, artifacts[2..]);
+    fixture.peers.set_down(3, true);
+    assert_eq!(fixture.store.find_insecure(artifacts.clone()).await, artifacts[1..]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn without_a_majority_the_error_names_the_missing_voters() {
     let fixture = Fixture::new(Config::default()).await;

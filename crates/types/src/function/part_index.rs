@@ -46,11 +46,6 @@ impl PartIndex {
         let lines = self.parts.iter().map(|part| format!("{} {}\n", part.digest, part.size));
         std::iter::once(HEADER.to_owned()).chain(lines).collect::<String>().into_bytes()
     }
-
-    /// The size of all parts, to which the limit of an artifact applies.
-    pub fn total_size(&self) -> u64 {
-        self.parts.iter().fold(0, |size, part| size.saturating_add(part.size))
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! `before-release`: when it runs, what a failure keeps, and concurrent pipelines.
 
+use std::fs;
+
 use onrush_tests::{Cluster, process::Output};
 
 use super::{
@@ -98,4 +100,24 @@ async fn pipelines_through_different_nodes_do_not_overlap() {
     assert_state(&cluster, "one", "1").await;
     finish(pipeline(0, "two", migrate)).await.success();
     assert_state(&cluster, "two", "2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_whose_other_code_was_lost_during_the_command_is_not_committed() {
+    let Some(cluster) = start(1, "").await else { return };
+    cluster.onrush(0, &["secret", "set", "key", "--value", "hidden"]).await.success();
+    cluster.onrush(0, &["kv", "set", "hold", "1", "--store", "state"]).await.success();
+    let manifest = write_version(&cluster, "one", "python3 migrate.py");
+    let site = write_project(&cluster, "public", &[("index.html", b"page")]);
+    fs::write(&manifest, format!("{}\n[function.site]\nassets = {site:?}", fs::read_to_string(&manifest).unwrap()))
+        .unwrap();
+    let mut release = spawn(&cluster, 0, &["up", "-f", &manifest]);
+    read_until(&mut release.stderr, "migration 1").await;
+
+    let shards = fs::read_dir(cluster.members[0].dir().join("artifacts")).unwrap().flatten();
+    let mut files = shards.flat_map(|shard| fs::read_dir(shard.path())).flatten().flatten().map(|file| file.path());
+    fs::remove_file(files.find(|path| fs::read(path).unwrap().ends_with(b"onrush-assets-1\n")).unwrap()).unwrap();
+    cluster.onrush(0, &["kv", "delete", "hold", "--store", "state"]).await.success();
+    assert_failed(&finish(release).await, "no reachable node has artifact");
+    assert_eq!(cluster.call(0, "/function/site/").await.unwrap().0, 404);
 }
