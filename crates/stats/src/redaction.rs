@@ -1,4 +1,5 @@
-//! The parts of a client's URLs that may be kept: no query, and nothing that is named or looks like a credential.
+//! The parts of a client's URLs that may be kept: no query, no e-mail address, and nothing that is named or looks like
+//! a credential.
 
 use std::{fmt::Write as _, ops::Range};
 
@@ -48,7 +49,8 @@ const SECRET_WORDS: [&str; 22] = [
     "webhook",
 ];
 
-/// A request's path for statistics and logs: at most about 100 bytes of printable text, without query and credentials.
+/// A request's path for statistics and logs: at most about 100 bytes of printable text, without query, credentials and
+/// e-mail addresses.
 pub fn redact_path(path: &str) -> String {
     redact_segments(path, usize::MAX)
 }
@@ -126,6 +128,10 @@ pub(crate) fn push_printable(kept: &mut String, text: &str) {
 }
 
 fn push_segment(kept: &mut String, segment: &str, has_secret_name: bool) {
+    if has_mail_address(segment) {
+        kept.push(OMISSION);
+        return;
+    }
     // `token=VALUE`, or `USER:PASSWORD@HOST` in a URL that is part of the path.
     let value_start = segment.find(['=', ':']).filter(|_| has_secret_name || segment.contains('@'));
     let public = &segment[..value_start.map_or(segment.len(), |at| at + 1)];
@@ -140,6 +146,21 @@ fn push_segment(kept: &mut String, segment: &str, has_secret_name: bool) {
     if public.len() < segment.len() {
         kept.push(OMISSION);
     }
+}
+
+/// Whether a segment has `NAME@HOST.DOMAIN`, also percent-encoded once or twice.
+fn has_mail_address(segment: &str) -> bool {
+    if !segment.contains(['@', '%']) {
+        return false;
+    }
+    let decoded = segment.to_ascii_lowercase().replace("%25", "%").replace("%40", "@").replace("%2e", ".");
+    decoded.trim_start_matches('@').split('@').skip(1).any(|host| host.contains('.') && !is_version_or_scale(host))
+}
+
+/// What follows the `@` of `react@18.2.0` or `logo@2x.png`, but not that of `li@163.com`.
+fn is_version_or_scale(text: &str) -> bool {
+    let rest = text.trim_start_matches(|char: char| char.is_ascii_digit());
+    rest.len() < text.len() && matches!(rest.as_bytes(), [b'.', b'0'..=b'9', ..] | [b'x', b'.' | b'-', ..])
 }
 
 /// From the first random word of a segment to its last, if together they are long enough for a credential.
@@ -199,6 +220,7 @@ mod tests {
             "/blog/2027/01/The-secret-of-10-viral-posters",
             "/assets/index-BxK3a9_d.js",
             "/@alice/logo@2x.png",
+            "/npm/%40scope%2Fchart.js@4.5.0/a@latest",
             "/wiki/%E6%97%A5%E6%9C%AC%E8%AA%9E%E6%97%A5%E6%9C%AC",
             "/cdn-cgi/image/width=400,format=auto/a.jpg",
             "/reset-password/",
@@ -210,13 +232,17 @@ mod tests {
     }
 
     #[test]
-    fn queries_and_credentials_are_omitted() {
+    fn queries_credentials_and_mail_addresses_are_omitted() {
         let long = format!("/{}/hunter2hunter2", "a-".repeat(124));
         for (path, expected) in [
             ("/a?token=b", "/a"),
             ("/a;jsessionid=b", "/a"),
             ("/proxy/https%3A%2F%2Fa.example%2Fb%3fc=d", "/proxy/https%3A%2F%2Fa.example%2Fb"),
-            ("/proxy/https://user:word@a.example/b", "/proxy/https://user:…/b"),
+            ("/proxy/https://user:word@a.example/b", "/proxy/https://…/b"),
+            ("/proxy/https://user:word@10.0.0.1/b", "/proxy/https://user:…/b"),
+            ("/users/ada.king+news@example.org/posts", "/users/…/posts"),
+            ("/users/li%40163%2Ecom.json", "/users/…"),
+            ("/to/ada%2540example.org/@ada@example.org", "/to/…/…"),
             ("/hooks/github/abc", "/hooks/…"),
             ("/reset-password/123456", "/reset-password/…"),
             ("/a/accessToken=abc/d", "/a/accessToken=…/…"),
