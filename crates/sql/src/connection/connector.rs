@@ -296,9 +296,15 @@ fn describe_tls_error(error: io::Error) -> SqlError {
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(_))) => {
             "; give the server a certificate with the extensions subjectAltName=DNS:HOST and basicConstraints=CA:FALSE"
         }
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        )) => {
+            "; unlike libpq, Onrush checks the name with verify-ca, require and prefer too: write a name of the \
+             certificate as the URL's host, and add hostaddr=IP if that name does not lead to the server"
+        }
         Some(rustls::Error::InvalidCertificate(_)) => {
             "; the certificate must name the URL's host, and its authority must be public or in [tune.wasm.egress] \
-             authorities; to connect to an address that it does not name, write NAME as the host and add hostaddr=IP"
+             authorities"
         }
         _ => "",
     };

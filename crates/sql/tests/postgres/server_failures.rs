@@ -127,7 +127,8 @@ async fn tls_needs_a_known_authority_and_the_right_name() {
     let node = TestNode::join(&Arc::default(), 1, "", 1, Some(&roots));
     for mode in ["require", "verify-ca"] {
         node.set_url(&format!("{}?sslmode={mode}", server.url().replace("127.0.0.1", "localhost")));
-        expect_refusal(&node, None, "not valid for name").await;
+        let error = expect_refusal(&node, None, "not valid for name").await;
+        assert!(error.message.contains("add hostaddr=IP"), "{error}");
     }
 
     for (host, parameters) in [
