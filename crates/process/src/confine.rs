@@ -54,7 +54,7 @@ pub use self::{
 pub(crate) use self::{
     egress_addresses::PATTERN_ADDRESS,
     etc_files::network_files,
-    init::TEMPORARY_FOLDERS,
+    init::{TEMPORARY_FOLDERS, find_shell_exit_code, to_exit_code},
     sandbox::{ENGINE_CACHE, ENGINE_PATH},
 };
 

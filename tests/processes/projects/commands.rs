@@ -108,7 +108,11 @@ async fn a_command_has_its_streams_secrets_and_exit_code_through_any_node() {
         assert!(output.code == 3 && output.stderr.ends_with("oops\n"), "{output:?}");
         assert_eq!(output.stdout, "hidden 1 /var/task\n");
         assert_eq!(run(&cluster, node, "kill -9 $$").await.code, 137);
-        assert_failed(&cluster.onrush(node, &["run", "app", "--", "absent"]).await, "\"absent\" cannot be started");
+        for (program, code) in [("absent", 127), ("/etc/passwd", 126)] {
+            let output = cluster.onrush(node, &["run", "app", "--", program]).await;
+            let message = format!("{program:?} cannot be started");
+            assert!(output.code == code && output.stderr.contains(&message), "{output:?}");
+        }
 
         let bytes: Vec<u8> = (0..=250).cycle().take(1 << 20).collect();
         let mut cat = spawn(&cluster, node, &["run", "app", "--", "cat", "/dev/stdin"]);

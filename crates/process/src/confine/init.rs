@@ -13,6 +13,7 @@ use std::{
 
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
+    io::Errno,
     net::{
         AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
         SendFlags, SocketFlags, SocketType, connect, recvmsg, sendmsg, socket_with,
@@ -246,6 +247,12 @@ pub(super) fn describe_start_error(error: &io::Error) -> String {
     format!("{error} (is it executable, and a program for this machine or {script}?)")
 }
 
+/// The exit code that a shell has for the same reason: 127 for a missing program, 126 for one that is not executable.
+pub(crate) fn find_shell_exit_code(why: &str) -> Option<u8> {
+    let codes = [(Errno::NOENT, 127), (Errno::NOTDIR, 127), (Errno::ACCESS, 126), (Errno::NOEXEC, 126)];
+    codes.into_iter().find(|(errno, _)| why == describe_start_error(&io::Error::from(*errno))).map(|(_, code)| code)
+}
+
 fn set_limits(limits: ProcessLimits) -> io::Result<()> {
     let all = [
         (Resource::Nofile, Some(limits.open_files)),
@@ -323,17 +330,17 @@ fn serve_connections(pid: Pid, stop_signal: Signal, control: &UnixStream) -> io:
         // A closed control socket is always readable, so it is not polled any more.
         let watched = if has_node { &mut events[..] } else { &mut events[..1] };
         match poll(watched, is_first.then_some(&REAP_INTERVAL)) {
-            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
         while is_first && let Some((ended, status)) = wait(WaitOptions::NOHANG)? {
             if ended == pid {
-                return Ok(to_exit_code(ExitStatus::from_raw(status.as_raw())));
+                return Ok(to_exit_code(ExitStatus::from_raw(status.as_raw())).into());
             }
         }
         if !events[0].revents().is_empty() {
             let (_, status) = waitpid(Some(pid), WaitOptions::empty())?.ok_or(io::ErrorKind::InvalidData)?;
-            return Ok(to_exit_code(ExitStatus::from_raw(status.as_raw())));
+            return Ok(to_exit_code(ExitStatus::from_raw(status.as_raw())).into());
         }
         if !events[1].revents().is_empty() {
             let mut request = [0; 3];
@@ -349,9 +356,10 @@ fn serve_connections(pid: Pid, stop_signal: Signal, control: &UnixStream) -> io:
     Ok(ExitCode::from(FAILED))
 }
 
-fn to_exit_code(status: ExitStatus) -> ExitCode {
+/// As a shell has it: 128 and the number of a signal if that has ended the process.
+pub(crate) fn to_exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
-    ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(FAILED))
+    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(FAILED)
 }
 
 fn send_connection(control: &UnixStream, ipv6: bool, port: u16) -> io::Result<()> {
@@ -368,7 +376,7 @@ fn begin_connect(server: SocketAddr) -> rustix::io::Result<OwnedFd> {
     let family = if server.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
     let connection = socket_with(family, SocketType::STREAM, flags, None)?;
     match connect(&connection, &server) {
-        Ok(()) | Err(rustix::io::Errno::INPROGRESS) => Ok(connection),
+        Ok(()) | Err(Errno::INPROGRESS) => Ok(connection),
         Err(error) => Err(error),
     }
 }

@@ -1,6 +1,6 @@
 //! A one-off command: a process with the sandbox and the environment of a version, whose streams go to its caller.
 
-use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use onrush_runtime::{CommandError, CommandEvent, CommandIo, CommandResult, CommandSpec};
 use onrush_types::{Code, CodedError};
@@ -10,7 +10,7 @@ use tokio_util::sync::DropGuard;
 
 use super::{ProcessGroup, ProcessTemplate, command_pipes::CommandPipes};
 use crate::{
-    confine::{CommandStreams, ProgramHandle, RunningProgram},
+    confine::{CommandStreams, ProgramHandle, RunningProgram, find_shell_exit_code, to_exit_code},
     local_api::LocalApi,
     memory_watch,
     metrics::{self, RunningProcess},
@@ -45,7 +45,13 @@ pub(crate) async fn run_command(
 ) -> CommandResult {
     let (streams, node_streams) = CommandStreams::open(spec.terminal.as_ref()).map_err(decline)?;
     let pipes = CommandPipes::new(node_streams, &template).map_err(decline)?;
-    let mut process = CommandProcess::start(&template, spec, streams, io).await?;
+    let mut process = match CommandProcess::start(&template, spec, streams, io).await? {
+        Ok(process) => process,
+        Err(why) => {
+            metrics::record_command(&spec.line, false);
+            return report_failed_start(&template.entry.name, &why, io).await;
+        }
+    };
 
     let has_ended = process.group.has_ended.clone();
     let stop = io.stop.clone();
@@ -65,6 +71,15 @@ pub(crate) async fn run_command(
     outcome
 }
 
+/// A program that is missing or not executable ends as in a shell.
+async fn report_failed_start(program: &str, why: &str, io: &CommandIo) -> CommandResult {
+    let message = format!("{program} cannot be started: {why}");
+    let Some(code) = find_shell_exit_code(why) else { return Err(CommandError::failed(Code::BadRequest, message)) };
+    let line = CommandEvent::Stderr(format!("{message}\n").into());
+    drop(io.stop.run_until_cancelled(io.events.send(line)).await);
+    Ok(code)
+}
+
 fn decline(why: impl std::fmt::Display) -> CommandError {
     CommandError::Declined(CodedError::new(Code::Internal, format!("the command cannot be started: {why}")))
 }
@@ -74,12 +89,13 @@ fn stopped() -> CommandError {
 }
 
 impl CommandProcess {
+    /// The inner error says why the program itself does not start.
     async fn start(
         template: &ProcessTemplate,
         spec: &CommandSpec,
         streams: CommandStreams,
         io: &CommandIo,
-    ) -> Result<Self, CommandError> {
+    ) -> Result<Result<Self, String>, CommandError> {
         let session = RuntimeApiSession::new(&[]);
         let mut launch = template.sandbox.prepare_launch().await.map_err(decline)?;
         launch.share_written_folders();
@@ -96,11 +112,12 @@ impl CommandProcess {
             return Err(stopped());
         }
         let started = launch.start_command(build_command(template, &variables), streams).await;
-        let RunningProgram { child, handle: program } = started.map_err(|why| {
-            CommandError::failed(Code::BadRequest, format!("{} cannot be started: {why}", template.entry.name))
-        })?;
+        let RunningProgram { child, handle: program } = match started {
+            Ok(running) => running,
+            Err(why) => return Ok(Err(why)),
+        };
         let group = ProcessGroup::of(&child);
-        Ok(Self {
+        Ok(Ok(Self {
             _tracked: group.id.map(|id| template.reaper.track(id)),
             child,
             group,
@@ -109,7 +126,7 @@ impl CommandProcess {
             _local_api: local_api.stop_guard,
             _egress: egress.stop_guard,
             _running: RunningProcess::new(),
-        })
+        }))
     }
 
     /// Returns when the command has ended, by itself or because of a limit or `stop`.
@@ -150,7 +167,7 @@ impl CommandProcess {
         let status = ended?.map_err(|error| CommandError::failed(Code::Internal, error.to_string()))?;
         match self.program.kill_reason().filter(|_| !status.success()) {
             Some(why) => Err(CommandError::failed(Code::FunctionFailed, format!("the command was killed: {why}"))),
-            None => Ok(exit_code(status)),
+            None => Ok(to_exit_code(status)),
         }
     }
 
@@ -168,9 +185,4 @@ impl CommandProcess {
             }
         }
     }
-}
-
-fn exit_code(status: ExitStatus) -> u8 {
-    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
-    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
