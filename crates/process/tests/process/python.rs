@@ -1,7 +1,7 @@
 //! Handlers under `awslambdaric`, AWS's runtime for Python from PyPI, and a Flask app. `./x test` installs a Python
 //! with both; without it these tests are skipped.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::future::join_all;
@@ -10,6 +10,7 @@ use onrush_process::Config;
 use onrush_tests::skip;
 use onrush_types::FunctionSpec;
 use serde_json::{Value, json};
+use tokio::{net::TcpListener, process::Command, time::timeout};
 
 use super::bench::{Bench, LONG, read_body};
 
@@ -167,4 +168,23 @@ def greet(name):
     }
     let missing = bench.send(http::Request::get("http://shop.example/no"), Body::empty(), LONG).await.unwrap();
     assert_eq!(missing.status(), 404);
+}
+
+#[tokio::test]
+async fn the_managed_runtime_ends_quietly_when_its_node_closes_the_runtime_api() {
+    const PYTHON: &str = "/usr/bin/python3";
+    if !Path::new(PYTHON).is_file() {
+        skip::missing_tool("/usr/bin/python3 is not installed");
+        return;
+    }
+    let api = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = Command::new(PYTHON);
+    client.args(["-c", include_str!("../../src/entry_point/runtime_client.py")]).env("_HANDLER", "builtins.max");
+    client.env("AWS_LAMBDA_RUNTIME_API", api.local_addr().unwrap().to_string()).kill_on_drop(true);
+    let close_connections = async { while api.accept().await.is_ok() {} };
+    let output = tokio::select! {
+        output = timeout(LONG, client.output()) => output.unwrap().unwrap(),
+        () = close_connections => panic!("the listener has failed"),
+    };
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
 }
