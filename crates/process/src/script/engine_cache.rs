@@ -10,7 +10,10 @@ use std::{
 };
 
 use tempfile::TempDir;
-use tokio::{sync::Notify, task::spawn_blocking};
+use tokio::{
+    sync::{Mutex, Notify},
+    task::spawn_blocking,
+};
 use tracing::warn;
 
 /// The limit is this, plus a multiple of the script's files. A small script needs 4 MiB.
@@ -25,6 +28,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct EngineCache {
     folder: TempDir,
     limit: u64,
+    /// Held for the one process that measures the folder for all.
+    watch: Mutex<()>,
     emptied: Notify,
 }
 
@@ -34,7 +39,7 @@ impl EngineCache {
         // A sandbox may have another user. The folder above keeps other users of the host out.
         fs::set_permissions(&folder, Permissions::from_mode(0o777))?;
         let limit = BASE_BYTES + BYTES_PER_SOURCE_BYTE * measure_folder(source);
-        Ok(Self { folder, limit, emptied: Notify::new() })
+        Ok(Self { folder, limit, watch: Mutex::default(), emptied: Notify::new() })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -52,6 +57,7 @@ impl EngineCache {
     }
 
     async fn empty_when_full(&self) {
+        let _watch = self.watch.lock().await;
         // Also at the start, or short processes could fill it one after another.
         loop {
             let folder = self.path().to_owned();
@@ -111,8 +117,8 @@ mod tests {
         assert!(tokio::time::timeout(3 * INTERVAL, &mut waiting).await.is_err());
 
         file.set_len(BASE_BYTES).unwrap();
-        let first = cache.wait_until_emptied().await;
-        let second = tokio::time::timeout(3 * INTERVAL, waiting).await.unwrap();
+        let both = async { tokio::join!(cache.wait_until_emptied(), waiting) };
+        let (first, second) = tokio::time::timeout(3 * INTERVAL, both).await.unwrap();
         assert!(first.contains("more than 32 MiB") && first == second, "{first}");
         assert_eq!(fs::read_dir(cache.path()).unwrap().count(), 0);
     }
