@@ -1,14 +1,15 @@
-//! Folders in the user's cache, in which deploys keep results for later ones. Each has a limit, beyond which the files
-//! that were used least recently are deleted. A deploy also works without them.
+//! Folders in the user's cache, in which deploys keep results for later ones. Each has a limit, beyond which the
+//! entries that were used least recently are deleted. A deploy also works without them.
 
 use std::{
     cmp::Reverse,
-    fs::{self, File},
+    fs::{self, File, Metadata},
     io::{self, Read},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::SystemTime,
 };
 
+use ignore::WalkBuilder;
 use onrush_types::{ArtifactRef, Digest};
 use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
@@ -18,7 +19,7 @@ use crate::find_user_folder;
 /// What the smallest file takes on a disk.
 const BLOCK_BYTES: u64 = 4 << 10;
 
-/// A folder with files that can be deleted at any time.
+/// A folder with files and folders that can be deleted at any time.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalCache {
     /// `None` for a user without a home directory.
@@ -36,7 +37,7 @@ impl LocalCache {
         Self { folder, max_bytes }
     }
 
-    /// The path of a file, which counts as used now.
+    /// The path of an entry, which counts as used now.
     pub(crate) fn find(&self, name: &str) -> Option<PathBuf> {
         let path = self.folder.as_ref()?.join(name);
         // A read-only cache is still of use.
@@ -51,6 +52,15 @@ impl LocalCache {
         let mut file = NamedTempFile::new_in(folder)?;
         io::copy(&mut content, file.as_file_mut())?;
         file.persist(folder.join(name)).map(drop).map_err(Into::into)
+    }
+
+    /// The same for a copy of a folder.
+    pub(crate) fn store_folder(&self, name: &str, source: &Path) -> io::Result<()> {
+        let Some(folder) = &self.folder else { return Ok(()) };
+        fs::create_dir_all(folder)?;
+        let copy = tempfile::tempdir_in(folder)?;
+        copy_content(source, copy.path())?;
+        fs::rename(copy.path(), folder.join(name))
     }
 
     /// The artifact that the inputs with the digest `key` have resulted in. `None` also if the record is damaged.
@@ -73,7 +83,7 @@ impl LocalCache {
         }
     }
 
-    /// Deletes the files beyond the limit, but not the last one that was used.
+    /// Deletes the entries beyond the limit, but not the last one that was used.
     pub(crate) fn trim(&self) {
         let Some(entries) = self.folder.as_ref().and_then(|folder| fs::read_dir(folder).ok()) else { return };
         let mut files: Vec<_> = entries.flatten().filter_map(|it| Some((it.path(), it.metadata().ok()?))).collect();
@@ -81,12 +91,47 @@ impl LocalCache {
 
         let mut bytes = 0;
         for (position, (path, metadata)) in files.iter().enumerate() {
-            bytes += metadata.len().max(BLOCK_BYTES);
+            bytes += measure_entry(path, metadata);
             if bytes > self.max_bytes && position > 0 {
-                fs::remove_file(path).ok();
+                delete_entry(path, metadata).ok();
             }
         }
     }
+}
+
+fn measure_entry(path: &Path, metadata: &Metadata) -> u64 {
+    let disk_bytes = |metadata: &Metadata| metadata.len().max(BLOCK_BYTES);
+    if !metadata.is_dir() {
+        return disk_bytes(metadata);
+    }
+    let content = WalkBuilder::new(path).standard_filters(false).build().flatten();
+    content.filter_map(|entry| entry.metadata().ok()).map(|metadata| disk_bytes(&metadata)).sum()
+}
+
+fn delete_entry(path: &Path, metadata: &Metadata) -> io::Result<()> {
+    if !metadata.is_dir() {
+        return fs::remove_file(path);
+    }
+    // Renamed first, so that a partly deleted folder is never used.
+    let deleted = path.with_extension("deleted");
+    fs::rename(path, &deleted)?;
+    fs::remove_dir_all(deleted)
+}
+
+/// Keeps the times of files, on which the validity of Python's bytecode depends.
+fn copy_content(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (source, copy) = (entry.path(), to.join(entry.file_name()));
+        if entry.file_type()?.is_dir() {
+            fs::create_dir(&copy)?;
+            copy_content(&source, &copy)?;
+        } else if fs::hard_link(&source, &copy).is_err() {
+            fs::copy(&source, &copy)?;
+            File::open(&copy)?.set_modified(fs::metadata(&source)?.modified()?)?;
+        }
+    }
+    Ok(())
 }
 
 /// The digest, the size and a checksum, which also covers the key.
@@ -113,6 +158,20 @@ mod tests {
         cache.find("a").unwrap();
         cache.trim();
         assert_eq!(["a", "b", "c"].map(|name| cache.find(name).is_some()), [true, false, true]);
+    }
+
+    #[test]
+    fn a_folder_counts_with_its_content_and_is_deleted_as_a_whole() {
+        let [home, source] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        fs::create_dir(source.path().join(".a")).unwrap();
+        File::create(source.path().join(".a/b")).unwrap().set_len(1 << 20).unwrap();
+        let cache = LocalCache::new(Some(home.path().to_owned()), 3 << 19);
+        cache.store_folder("old", source.path()).unwrap();
+        File::open(home.path().join("old")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        cache.store_folder("new", source.path()).unwrap();
+        cache.trim();
+        assert!(cache.find("new").unwrap().join(".a/b").is_file());
+        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1);
     }
 
     #[test]

@@ -4,22 +4,17 @@
 use std::{
     env,
     ffi::OsString,
-    fs::{self, File},
-    io,
+    fs, io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::{Duration, SystemTime},
 };
 
 use super::{
     PythonProject, PythonTarget, SITE_PACKAGES, c_library::CLibrary, cache::CacheEntry, distributions, installer,
     scripts,
 };
-use crate::{Note, ProjectError, Report, ScratchDirectory, find_user_folder};
-
-/// An installation that no build has used for this time is deleted by the next one.
-const MAX_UNUSED_TIME: Duration = Duration::from_hours(14 * 24);
+use crate::{Note, ProjectError, Report, ScratchDirectory};
 
 const DESCRIBE_INTERPRETER: &str =
     "import platform, sys; print(*sys.version_info[1:3], ' '.join(platform.libc_ver()), sys.executable, sep='\\n')";
@@ -113,7 +108,7 @@ impl LocalPython {
     }
 }
 
-/// Returns the folder with the packages; none if the project has no dependencies.
+/// Returns the folder with the packages; none if the project has no dependencies. `scratch` is empty.
 fn install(
     project: &PythonProject,
     target: &PythonTarget,
@@ -125,12 +120,10 @@ fn install(
     if plan.steps.is_empty() {
         return Ok(None);
     }
-    let cache = find_user_folder("XDG_CACHE_HOME", ".cache").map(|folder| folder.join("onrush/build-dependencies"));
     let entry = CacheEntry::find(&project.directory, &plan, target);
-    let kept = cache.zip(entry).map(|(cache, entry)| cache.join(entry.key()));
-    if let Some(kept) = kept.as_ref().filter(|kept| kept.join(SITE_PACKAGES).is_dir()) {
-        File::open(kept).and_then(|folder| folder.set_modified(SystemTime::now())).ok();
-        return Ok(Some(kept.join(SITE_PACKAGES)));
+    let kept = entry.as_ref().and_then(CacheEntry::find_folder).map(|folder| folder.join(SITE_PACKAGES));
+    if let Some(kept) = kept.filter(|kept| kept.is_dir()) {
+        return Ok(Some(kept));
     }
 
     report(Note::Progress("the build needs the dependencies on this machine".to_owned()));
@@ -138,70 +131,16 @@ fn install(
     fs::create_dir(&installed)?;
     installer::run(&project.directory, &mut plan, target, &installed, report)?;
     scripts::adapt_to_nodes(&installed, target.minor)?;
-    if let Some(kept) = kept
+    if let Some(entry) = entry
         && distributions::read(&installed)?.iter().all(|distribution| distribution.is_determined_by(&plan))
     {
         // Without the cache, the next build installs again.
-        store(&installed, &kept).ok();
+        entry.store_folder(scratch).ok();
     }
     Ok(Some(installed))
-}
-
-/// `kept` appears only when it is complete.
-fn store(installed: &Path, kept: &Path) -> io::Result<()> {
-    let cache = kept.parent().unwrap_or(kept);
-    fs::create_dir_all(cache)?;
-    delete_unused(cache, SystemTime::now());
-
-    let staging = tempfile::tempdir_in(cache)?;
-    copy_folder(installed, &staging.path().join(SITE_PACKAGES))?;
-    fs::rename(staging.path(), kept)
-}
-
-/// Keeps the times of files, on which the validity of bytecode depends.
-fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (source, copy) = (entry.path(), to.join(entry.file_name()));
-        if entry.file_type()?.is_dir() {
-            copy_folder(&source, &copy)?;
-        } else if fs::hard_link(&source, &copy).is_err() {
-            fs::copy(&source, &copy)?;
-            File::open(&copy)?.set_modified(fs::metadata(&source)?.modified()?)?;
-        }
-    }
-    Ok(())
-}
-
-/// Also deletes what an interrupted installation has left.
-fn delete_unused(cache: &Path, now: SystemTime) {
-    for entry in fs::read_dir(cache).into_iter().flatten().flatten() {
-        let last_use = entry.metadata().and_then(|metadata| metadata.modified());
-        if last_use.is_ok_and(|time| time + MAX_UNUSED_TIME < now) {
-            // Renamed first, so that a partly deleted installation is never used.
-            let deleted = entry.path().with_extension("deleted");
-            fs::rename(entry.path(), &deleted).and_then(|()| fs::remove_dir_all(&deleted)).ok();
-        }
-    }
 }
 
 /// A word for `sh`.
 fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_unused_installations_are_deleted() {
-        let cache = tempfile::tempdir().unwrap();
-        fs::create_dir_all(cache.path().join("python3.12-a").join(SITE_PACKAGES)).unwrap();
-        for (unused_time, left) in [(MAX_UNUSED_TIME / 2, 1), (MAX_UNUSED_TIME * 2, 0)] {
-            delete_unused(cache.path(), SystemTime::now() + unused_time);
-            assert_eq!(fs::read_dir(cache.path()).unwrap().count(), left);
-        }
-    }
 }

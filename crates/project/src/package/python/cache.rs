@@ -1,4 +1,5 @@
-//! Keeps finished zips under a digest of all that decides their content, except for the state of indexes.
+//! Keeps installed dependencies under a digest of all that decides their content, except for the state of indexes: as
+//! zips for the nodes, and as folders for builds.
 
 use std::{
     env,
@@ -26,7 +27,7 @@ use crate::{
 /// Raise it when the same inputs give another zip.
 const FORMAT: u8 = 4;
 
-/// The limit of all zips together.
+/// The limit of all zips and folders together.
 const CACHE_BYTES: u64 = 4 << 30;
 
 /// The place of a zip in the cache. The file has the zip, followed by its SHA-256.
@@ -67,9 +68,18 @@ impl CacheEntry {
         Some(Self { cache: LocalCache::of_user("dependencies", CACHE_BYTES), name })
     }
 
-    /// A file name that differs if any input differs.
-    pub(super) fn key(&self) -> String {
-        self.name.trim_end_matches(".zip").to_owned()
+    fn folder_name(&self) -> String {
+        self.name.replace(".zip", ".folder")
+    }
+
+    pub(super) fn find_folder(&self) -> Option<PathBuf> {
+        self.cache.find(&self.folder_name())
+    }
+
+    pub(super) fn store_folder(&self, source: &Path) -> io::Result<()> {
+        self.cache.store_folder(&self.folder_name(), source)?;
+        self.cache.trim();
+        Ok(())
     }
 
     /// None if the file is missing or damaged.
