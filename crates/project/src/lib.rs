@@ -14,6 +14,8 @@ mod note; // what users should know, although the work goes on
 pub mod package; // zip files of programs, and archives of static files
 mod scratch_directory; // temporary directories, and those that killed commands left
 mod similar_name; // "did you mean ...?"
+#[cfg(test)]
+mod test_files; // files for tests
 mod tool; // other programs of this machine
 mod user_folders; // caches and settings in the home directory
 

@@ -41,9 +41,7 @@ pub(super) fn add_scratch(directory: &Path, project: Project) -> Project {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
-    use crate::init::recognize::recognize;
+    use crate::{init::recognize::recognize, test_files::write_file};
 
     #[test]
     fn scratch_has_the_caches_of_known_frameworks_and_no_place_for_data() {
@@ -63,8 +61,7 @@ mod tests {
         ] {
             let directory = tempfile::tempdir().unwrap();
             for (name, text) in files {
-                fs::create_dir_all(directory.path().join(name).parent().unwrap()).unwrap();
-                fs::write(directory.path().join(name), text).unwrap();
+                write_file(directory.path(), name, text);
             }
             let settings = recognize(directory.path()).unwrap().settings;
             let scratch = settings.iter().find(|(key, _)| *key == "scratch").map(|(_, paths)| paths.to_string());

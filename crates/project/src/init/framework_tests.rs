@@ -1,11 +1,9 @@
 //! What `init` writes for the projects of frameworks, before their first build and after it.
 
-use std::fs;
-
 use serde_json::{Value, json};
 
 use super::write_manifest;
-use crate::manifest::Manifest;
+use crate::{manifest::Manifest, test_files::write_file};
 
 /// The function of a project with these packages, `start` script and files.
 fn init(packages: &[&str], start: Option<&str>, files: &[(&str, &str)]) -> Value {
@@ -14,8 +12,7 @@ fn init(packages: &[&str], start: Option<&str>, files: &[(&str, &str)]) -> Value
     let dependencies: Value = versions.collect();
     let package = json!({ "dependencies": dependencies, "scripts": { "build": "make", "start": start } }).to_string();
     for (name, text) in files.iter().chain(&[("package.json", package.as_str())]) {
-        fs::create_dir_all(directory.path().join(name).parent().unwrap()).unwrap();
-        fs::write(directory.path().join(name), text).unwrap();
+        write_file(directory.path(), name, text);
     }
     let text = write_manifest(directory.path(), Some("shop".parse().unwrap())).unwrap().text;
     Manifest::parse(&text, directory.path().to_owned()).unwrap_or_else(|error| panic!("{text}: {error:?}"));

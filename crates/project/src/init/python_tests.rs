@@ -1,7 +1,7 @@
 //! The commands of applications beside their server: builds, releases and workers.
 
 use super::*;
-use crate::manifest::Manifest;
+use crate::{manifest::Manifest, test_files::write_file};
 
 const MANAGE: (&str, &str) = ("manage.py", "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')");
 const WSGI: (&str, &str) = (
@@ -20,8 +20,7 @@ const GUNICORN: (&str, &str) = ("requirements.txt", "gunicorn");
 fn init(files: &[(&str, &str)]) -> String {
     let directory = tempfile::tempdir().unwrap();
     for (name, text) in files {
-        fs::create_dir_all(directory.path().join(name).parent().unwrap()).unwrap();
-        fs::write(directory.path().join(name), text).unwrap();
+        write_file(directory.path(), name, text);
     }
     let written = write_manifest(directory.path(), Some("shop".parse().unwrap())).unwrap();
     Manifest::parse(&written.text, directory.path().into()).unwrap();

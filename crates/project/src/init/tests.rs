@@ -1,13 +1,12 @@
 use super::*;
-use crate::manifest::Manifest;
+use crate::{manifest::Manifest, test_files::write_file};
 
 /// The manifest for a directory with these files.
 fn init(files: &[(&str, &str)]) -> Result<String, String> {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("My Shop_2");
     for (name, text) in files {
-        fs::create_dir_all(directory.join(name).parent().unwrap()).unwrap();
-        fs::write(directory.join(name), text).unwrap();
+        write_file(&directory, name, text);
     }
     let project = recognize(&directory).map_err(|error| error.to_string())?;
     let manifest = format_manifest(&name_of(&directory).unwrap(), &project);

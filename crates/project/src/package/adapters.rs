@@ -87,10 +87,8 @@ fn check_command(command: &str, server: &Path) -> Result<(), ProjectError> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
-    use crate::package::package_zip::FileSource;
+    use crate::{package::package_zip::FileSource, test_files::write_file};
 
     #[test]
     fn a_standalone_build_in_a_workspace_gets_its_static_files_beside_its_server() {
@@ -98,8 +96,7 @@ mod tests {
         let project = home.path().join("apps/web");
         let built = ["server.js", "public/a.png", ".env"].map(|name| format!("{STANDALONE}/apps/web/{name}"));
         for name in built.iter().map(String::as_str).chain(["public/a.png", "public/b.png", ".next/static/c.js"]) {
-            fs::create_dir_all(project.join(name).parent().unwrap()).unwrap();
-            fs::write(project.join(name), "").unwrap();
+            write_file(&project, name, "");
         }
         let read = |command| Adapter::Next.list_package(&project.join(STANDALONE), command, &drop);
         assert!(read("node server.js").unwrap_err().to_string().contains("\"node apps/web/server.js\""));

@@ -255,6 +255,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+    use crate::test_files::write_file;
 
     fn names(package: &PackageEntries) -> Vec<String> {
         package.entries.iter().map(|entry| entry.name.display().to_string()).collect()
@@ -352,8 +353,7 @@ mod tests {
             ("repository/module/lib/a.js", ""),
             ("store/node_modules/stored/.gitignore", "*\n"),
         ] {
-            fs::create_dir_all(home.path().join(name).parent().unwrap()).unwrap();
-            fs::write(home.path().join(name), text).unwrap();
+            write_file(home.path(), name, text);
         }
         for (target, name) in [("repository/module", "@a/linked"), ("store/node_modules/stored", "stored")] {
             symlink(home.path().join(target), home.path().join("app/node_modules").join(name)).unwrap();

@@ -121,15 +121,13 @@ fn has_vite_assets(files: &[SourceFile], folder: &AssetFolder) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
+    use crate::test_files::write_file;
 
     fn write_project(files: &[(&str, &str)]) -> tempfile::TempDir {
         let project = tempfile::tempdir().unwrap();
         for (name, text) in files {
-            fs::create_dir_all(project.path().join(name).parent().unwrap()).unwrap();
-            fs::write(project.path().join(name), text).unwrap();
+            write_file(project.path(), name, text);
         }
         project
     }

@@ -291,13 +291,13 @@ pub(super) fn read_toml(path: &Path) -> Result<Value, ProjectError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_files::write_file;
 
     /// The plan for Python 3.11 as text, or the error.
     fn plan(files: &[(&str, &str)]) -> String {
         let home = tempfile::tempdir().unwrap();
         for (name, text) in files {
-            fs::create_dir_all(home.path().join(name).parent().unwrap()).unwrap();
-            fs::write(home.path().join(name), text).unwrap();
+            write_file(home.path(), name, text);
         }
         let plan = PythonProject::read(home.path()).and_then(|project| {
             let c_library = crate::package::python::CLibrary::ASSUMED;
