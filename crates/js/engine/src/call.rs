@@ -2,11 +2,11 @@
 
 use std::cell::Cell;
 
-use rquickjs::{Ctx, FromJs, Object, Result, Value};
+use rquickjs::{Ctx, FromJs, Object, Result, TypedArray, Value};
 use wasip2::http::types::{ErrorCode, OutgoingResponse, ResponseOutparam};
 
 use crate::{
-    convert::{Bytes, Text, define, type_error},
+    convert::{Text, define, type_error, with_bytes, with_text},
     http::{
         handles::{self, Handle, Sink, Source},
         headers,
@@ -43,26 +43,30 @@ fn open_request_body(ctx: Ctx<'_>) -> Result<u32> {
 
 /// Sends a response whose body is complete: a string, bytes, or null.
 fn respond<'js>(ctx: Ctx<'js>, status: u16, list: Vec<Text>, body: Value<'js>) -> Result<()> {
-    let has_body = !body.is_null();
-    let bytes = if body.is_string() {
-        Text::from_js(&ctx, body)?.0.into_bytes()
-    } else if has_body {
-        Bytes::from_js(&ctx, body)?.0
-    } else {
-        Vec::new()
-    };
-    let length = has_body.then_some(bytes.len());
+    if body.is_null() {
+        return send_whole(&ctx, status, &list, None);
+    }
+    let send = |bytes: &[u8]| send_whole(&ctx, status, &list, Some(bytes));
+    if body.is_string() {
+        return with_text(rquickjs::String::from_js(&ctx, body)?, |text| send(text.as_bytes()))?;
+    }
+    // SAFETY: JavaScript runs only for the stack of an error, after the last use of the bytes.
+    unsafe { with_bytes(&TypedArray::from_js(&ctx, body)?, send) }
+}
 
+fn send_whole(ctx: &Ctx<'_>, status: u16, list: &[Text], body: Option<&[u8]>) -> Result<()> {
+    let length = body.map(<[u8]>::len);
+    let bytes = body.unwrap_or_default();
     if bytes.len() > MAX_WHOLE_BYTES {
-        let sink = send_head(&ctx, status, &list, length)?;
+        let sink = send_head(ctx, status, list, length)?;
         // A failure means that the caller has gone.
-        if sink.write_all(&bytes) {
+        if sink.write_all(bytes) {
             sink.finish();
         }
         return Ok(());
     }
-    check_awaits_response(&ctx)?;
-    node::respond(status, &headers::to_entries(&list, length), &bytes).map_err(|()| headers::refuse(&ctx))?;
+    check_awaits_response(ctx)?;
+    node::respond(status, &headers::to_entries(list, length), bytes).map_err(|()| headers::refuse(ctx))?;
     AWAITS_RESPONSE.set(false);
     Ok(())
 }

@@ -5,12 +5,15 @@ use std::cell::RefCell;
 use encoding_rs::{Decoder, DecoderResult, Encoding};
 use rquickjs::{Ctx, Function, Object, Result, TypedArray};
 
-use crate::convert::{Bytes, Text, define, type_error};
+use crate::convert::{Bytes, Text, decode_utf8, define, type_error, with_bytes, with_text};
 
 pub(crate) fn install<'js>(host: &Object<'js>) -> Result<()> {
-    define(host, "encodeText", |ctx: Ctx<'js>, text: Text| TypedArray::new_copy(ctx, text.0.as_bytes()))?;
-    define(host, "decodeText", |ctx: Ctx<'js>, bytes: Bytes| {
-        rquickjs::String::from_str(ctx, &String::from_utf8_lossy(&bytes.0))
+    define(host, "encodeText", |ctx: Ctx<'js>, string: rquickjs::String<'js>| {
+        with_text(string, |text| TypedArray::new_copy(ctx, text.as_bytes()))?
+    })?;
+    define(host, "decodeText", |ctx: Ctx<'js>, array: TypedArray<'js, u8>| {
+        // SAFETY: JavaScript runs only for the stack of an error, after the last use of the bytes.
+        unsafe { with_bytes(&array, |bytes| rquickjs::String::from_str(ctx, &decode_utf8(bytes))) }
     })?;
     define(host, "encodingName", |label: Text| find_encoding(&label).map(Encoding::name))?;
     define(host, "newDecoder", new_decoder)

@@ -16,6 +16,22 @@ export default suite({
     equal(new TextEncoder().encodeInto("😀", new Uint8Array(3)), { read: 0, written: 0 });
   },
 
+  async "a character is converted and quoted at any place in a run of ASCII"() {
+    for (const character of ["a", "é", "€", "😀", '"', "\\", "\n"]) {
+      const bytes = [...new TextEncoder().encode(character)];
+      const quoted = JSON.stringify(character).slice(1, -1);
+      for (let place = 0; place <= 70; place += 1) {
+        const [before, after] = ["0123456789".repeat(7).slice(0, place), "xyz".repeat(24).slice(place)];
+        const text = before + character + after;
+        const codes = (/** @type {string} */ ascii) => [...ascii].map((letter) => letter.charCodeAt(0));
+        const encoded = new TextEncoder().encode(text);
+        equal(encoded, [...codes(before), ...bytes, ...codes(after)]);
+        equal((await new Response(encoded).text()) === text, true);
+        equal(JSON.stringify(text) === `"${before}${quoted}${after}"`, true);
+      }
+    }
+  },
+
   "a decoder joins split characters, and drops only the first byte order mark"() {
     const decoder = new TextDecoder();
     equal(decoder.decode(new Uint8Array([0xef, 0xbb, 0xbf, 0xef]), { stream: true }), "");

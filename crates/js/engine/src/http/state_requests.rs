@@ -14,7 +14,7 @@ use wasip2::io::poll::Pollable;
 use super::headers;
 use crate::{
     ambient::{Taint, reach_host},
-    convert::{Bytes, Text},
+    convert::{Bytes, Text, decode_utf8},
     event_loop::Callback,
     interpreter::{hook, report_uncaught},
     onrush::interpreter::call::{self as node, StateResponse},
@@ -119,9 +119,7 @@ impl Caller {
     fn settle<'js>(self, ctx: &Ctx<'js>, outcome: std::result::Result<StateResponse, String>) -> Result<()> {
         let convert = self.convert.restore(ctx)?;
         let converted: Result<Value<'js>> = match outcome {
-            Ok(StateResponse { status, body, .. }) if self.is_text => {
-                convert.call((status, &*String::from_utf8_lossy(&body)))
-            }
+            Ok(StateResponse { status, body, .. }) if self.is_text => convert.call((status, &*decode_utf8(&body))),
             Ok(StateResponse { status, headers: lines, body }) => TypedArray::new_copy(ctx.clone(), body)
                 .and_then(|content| convert.call((status, content, headers::from_lines(&lines)))),
             Err(reason) => hook(ctx, "throwStateFailure")?.call((reason,)),
