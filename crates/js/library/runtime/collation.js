@@ -31,6 +31,14 @@ const ALPHABETS = {
 /** White space and punctuation sort before digits and letters, in this order. */
 const SIGNS = "\t\n _-,;:!?.'\"()[]{}@*/\\&#%`^+<=>|~$";
 
+/** It has the accents of Latin letters too, which saves a search for each. */
+const CHARACTER_KEYS = new Map(Object.entries(EXPANSIONS));
+for (const [rank, sign] of [...SIGNS].entries()) CHARACTER_KEYS.set(sign, String.fromCharCode(rank));
+for (let code = 0x300; code <= 0x328; code += 1) CHARACTER_KEYS.set(String.fromCharCode(code), "");
+
+const SPACE_KEY = characterKey(" ");
+const NOT_PLAIN = /[^A-Za-z0-9 ]/;
+
 /** Longer than any number that is compared in practice. */
 const NUMBER_DIGITS = 32;
 
@@ -113,7 +121,11 @@ function createOrder(language, sensitivity, isNumeric) {
   /** @param {string} text */
   const prepare = (text) => (isNumeric ? text.normalize("NFKD").replace(/\d+/g, padNumber) : text.normalize("NFKD"));
   /** @param {string} text */
-  const firstKey = (text) => keepKey(keys, text, letterKey(spell ? spell(prepare(text)) : prepare(text)));
+  const firstKey = (text) => {
+    const isPlain = !spell && !isNumeric && !NOT_PLAIN.test(text);
+    if (isPlain) return keepKey(keys, text, text.toLowerCase().replaceAll(" ", SPACE_KEY));
+    return keepKey(keys, text, letterKey(spell ? spell(prepare(text)) : prepare(text)));
+  };
 
   /** @type {Comparison} */
   const compare = (first, second) => {
@@ -176,10 +188,12 @@ function createSpeller(alphabet) {
 
 /** @param {string} text */
 function letterKey(text) {
-  return text.toLowerCase().replace(/[^a-z0-9]/gu, (character) => {
-    const rank = SIGNS.indexOf(character);
-    return rank >= 0 ? String.fromCharCode(rank) : (EXPANSIONS[character] ?? character.replace(/\p{M}/u, ""));
-  });
+  return text.toLowerCase().replace(/[^a-z0-9]/gu, characterKey);
+}
+
+/** @param {string} character */
+function characterKey(character) {
+  return CHARACTER_KEYS.get(character) ?? character.replace(/\p{M}/u, "");
 }
 
 /** @param {string} text */
