@@ -117,9 +117,15 @@ fn pass_on(
     lease: ProcessLease,
     permits: CallPermits,
 ) -> Result<http::Response<Body>, InvokeError> {
-    if let Some(failure) = template.files.script.as_ref().and_then(|_| script::find_failure(response.headers())) {
-        lease.instance().log_waiting_output();
-        return Err(failure);
+    if template.files.script.is_some() {
+        if let Some(failure) = script::find_failure(response.headers()) {
+            lease.instance().log_waiting_output();
+            return Err(failure);
+        }
+        let held = lease.instance().session.held_bodies.take_for_reply(response.headers_mut());
+        if let Some(body) = held.map_err(|error| InvokeError::function(Code::FunctionFailed, error.to_string()))? {
+            return Ok(response.map(|_| Body::stream(GuardedBody::new(body, (lease, permits)))));
+        }
     }
     remove_ignored_length(response.headers_mut());
     if let Some(bytes) = response.body().as_whole() {

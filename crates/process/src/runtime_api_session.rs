@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use onrush_store_api::HeldBodies;
 use onrush_types::InvocationId;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -62,6 +63,8 @@ pub(crate) struct RuntimeApiSession {
     has_asked: AtomicBool,
     pub(crate) extensions: ExtensionRegistry,
     pub(crate) running: RunningCalls,
+    /// Only the engine of a script has any.
+    pub(crate) held_bodies: HeldBodies,
     phase: watch::Sender<ProcessPhase>,
 }
 
@@ -73,6 +76,7 @@ impl RuntimeApiSession {
             replies: Mutex::default(),
             has_asked: AtomicBool::new(false),
             extensions: ExtensionRegistry::new(extensions),
+            held_bodies: HeldBodies::default(),
             running: RunningCalls::default(),
             phase: watch::Sender::new(ProcessPhase::Starting),
         })

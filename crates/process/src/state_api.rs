@@ -1,18 +1,21 @@
 //! The cluster's state for the programs of one function: the HTTP interface of `onrush_store_api` below `/v1`.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
-use onrush_invoke::{Body, BodyError, headers::depth::raise_depth};
+use onrush_invoke::{Body, BodyError, Deadline, headers::depth::raise_depth};
 use onrush_server::IncomingBody;
-use onrush_store_api::{ClusterState, PlatformAccess, StateAccess, StoreScope};
+use onrush_store_api::{ClusterState, HeldBodies, PlatformAccess, StateAccess, StoreScope};
 use onrush_types::{Code, FunctionName, FunctionSpec};
 
 use crate::{
     runtime_api_session::RuntimeApiSession,
     script::{self, CallTokens},
 };
+
+/// How long a held body outlasts the deadline of its call. It is left over if the caller has gone before the reply.
+const HELD_BODY_GRACE: Duration = Duration::from_secs(30);
 
 /// What the programs of a function may use: the stores, functions and workflows that it lists, in its own namespace.
 #[derive(Clone)]
@@ -43,17 +46,25 @@ pub(crate) fn function_access(
 }
 
 impl ProgramAccess {
-    async fn answer_script(&self, tokens: CallTokens, mut request: Request<Body>) -> Response<Body> {
+    async fn answer_script(&self, tokens: CallTokens, held: &HeldBodies, mut request: Request<Body>) -> Response<Body> {
         let parent = tokens.redeem(request.headers_mut());
         let is_outgoing = script::restore_request(&mut request);
+        if let Some(response) = held.answer(&request) {
+            return response;
+        }
         if !is_outgoing {
             raise_depth(request.headers_mut(), parent.depth);
         }
+        let holds_body = !is_outgoing && HeldBodies::is_wanted(request.headers_mut());
+        let expiry = parent.deadline.map(|deadline| Deadline::at(deadline.instant() + HELD_BODY_GRACE));
         let mut response = if PlatformAccess::owns_path(request.uri().path()) {
             self.platform.answer(parent, request).await
         } else {
             Box::pin(onrush_store_api::answer(&self.stores, request)).await
         };
+        if holds_body {
+            held.hold(&mut response, expiry);
+        }
         script::hide_coding(response.headers_mut());
         response
     }
@@ -69,7 +80,7 @@ impl StateApi {
         let broken = |error| BodyError::new(Code::BadRequest, format!("the request's body broke off: {error}"));
         let mut request = request.map(|body| Body::stream(body.map_err(broken)));
         if let Some(tokens) = tokens {
-            return access.answer_script(*tokens, request).await;
+            return access.answer_script(*tokens, &session.held_bodies, request).await;
         }
 
         if PlatformAccess::owns_path(request.uri().path()) {

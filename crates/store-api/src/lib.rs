@@ -11,6 +11,7 @@ pub mod documents; // JSON in responses
 mod error; // errors as HTTP responses
 #[cfg(any(test, feature = "test-util"))]
 pub mod fake; // objects in memory
+mod held_bodies; // large bodies that a script has not read
 mod http_api; // the HTTP interface
 mod keys; // requests for keys
 mod media_type; // which types need no sandbox
@@ -35,6 +36,7 @@ mod upload_type; // the media type of an upload
 pub use self::{
     access::{CALL_BODIES_STORE, ClusterState, StateAccess, StoreScope, refuse_internal_store},
     body_checks::{BodyChecks, verify_body},
+    held_bodies::HeldBodies,
     http_api::answer,
     keys::{MAX_VALUE_BYTES, read_value},
     object_headers::ObjectHeaders,

@@ -19,7 +19,7 @@ use http_body_util::BodyExt;
 use onrush_invoke::{Body, ParentCall};
 use onrush_kv::StoreError;
 use onrush_runtime::Artifact;
-use onrush_store_api::{ClusterState, PlatformAccess, StateAccess, StoreScope};
+use onrush_store_api::{ClusterState, HeldBodies, PlatformAccess, StateAccess, StoreScope};
 use onrush_types::{Code, Label, RuntimeKind};
 use tokio_util::task::AbortOnDropHandle;
 use wasmtime::component::Linker;
@@ -88,18 +88,24 @@ impl GuestState {
     }
 
     /// Answers an outgoing request to the HTTP interface, without a connection. `instance` lives as long as the guest.
+    /// Only the call of a script has `held`.
     pub(crate) async fn answer(
         &self,
         request: Request<WasiBody>,
         instance: Weak<()>,
         parent: ParentCall,
+        held: Option<Arc<HeldBodies>>,
     ) -> Result<Response<WasiBody>, EgressError> {
         let access = self.stores.as_ref().map_err(|error| EgressError::denied(error.to_string()))?;
+        if let Some(response) = held.as_ref().and_then(|held| held.answer(&request)) {
+            return Ok(response.map(to_wasi_body));
+        }
         let mut request = request.map(|inner| Body::stream(GuestRequestBody { inner, instance }));
         if has_host(request.uri(), SQL_HOST) && request.uri().path() == "/sql" {
             *request.uri_mut() = Uri::from_static("/v1/sql");
         }
-        let response = if PlatformAccess::owns_path(request.uri().path()) {
+        let held = held.filter(|_| HeldBodies::is_wanted(request.headers_mut()));
+        let mut response = if PlatformAccess::owns_path(request.uri().path()) {
             // In a task of its own, or quick functions that call each other would nest on one stack.
             let platform = self.platform.clone();
             let task = AbortOnDropHandle::new(tokio::spawn(async move { platform.answer(parent, request).await }));
@@ -107,8 +113,15 @@ impl GuestState {
         } else {
             onrush_store_api::answer(access, request).await
         };
-        Ok(response.map(|body| body.map_err(|error| HttpError::InternalError(Some(error.message))).boxed_unsync()))
+        if let Some(held) = held {
+            held.hold(&mut response, None);
+        }
+        Ok(response.map(to_wasi_body))
     }
+}
+
+pub(crate) fn to_wasi_body(body: Body) -> WasiBody {
+    body.map_err(|error| HttpError::InternalError(Some(error.message))).boxed_unsync()
 }
 
 fn grant_access(artifact: &Artifact, state: Option<&ClusterState>) -> Result<StateAccess, StoreError> {

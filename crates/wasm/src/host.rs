@@ -11,7 +11,7 @@ use onrush_cache::{FunctionCache, FunctionCaches};
 use onrush_invoke::{ParentCall, headers::depth::raise_depth};
 use onrush_kv::StoreError;
 use onrush_runtime::{Artifact, GuestLog, LineWriter};
-use onrush_store_api::ClusterState;
+use onrush_store_api::{ClusterState, HeldBodies};
 use onrush_types::{InvocationId, LogStream, RuntimeKind};
 use wasmtime::{
     Engine, Store,
@@ -146,6 +146,7 @@ impl StoreTemplate {
             state: self.state.clone(),
             sent_requests: 0,
             liveness: None,
+            held_bodies: None,
             reply: Weak::new(),
             cache: Arc::clone(&self.cache),
             is_script: self.is_script,
@@ -188,6 +189,11 @@ impl Host {
     pub(crate) fn end_call(&self) {
         self.stdout.end();
         self.stderr.end();
+    }
+
+    /// The bodies that the current call of a script has not read.
+    pub(crate) const fn held_bodies(&mut self) -> &mut Option<Arc<HeldBodies>> {
+        &mut self.hooks.held_bodies
     }
 
     pub(crate) const fn limits(&self) -> &InstanceLimits {
@@ -271,6 +277,8 @@ struct HttpHooks {
     sent_requests: u32,
     /// Tells requests to the cluster's state that the guest still exists. `None` until the first one.
     liveness: Option<Arc<()>>,
+    /// Of the current call of a script. `None` until its first request to the cluster's state.
+    held_bodies: Option<Arc<HeldBodies>>,
     reply: Weak<ReplyState>,
     cache: Arc<FunctionCache>,
     is_script: bool,
@@ -317,6 +325,7 @@ impl WasiHttpHooks for HttpHooks {
         let state = self.state.clone();
         let is_for_state = is_state_request(request.uri());
         let instance = if is_for_state { Arc::downgrade(self.liveness.get_or_insert_default()) } else { Weak::new() };
+        let held = (is_for_state && is_script).then(|| Arc::clone(self.held_bodies.get_or_insert_default()));
         let parent = self.call.clone();
         let sent_before = self.sent_requests;
         if is_for_state {
@@ -327,7 +336,7 @@ impl WasiHttpHooks for HttpHooks {
         Box::new(async move {
             let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
             let sent = match egress {
-                _ if is_for_state => state.answer(request, instance, parent).await,
+                _ if is_for_state => state.answer(request, instance, parent, held).await,
                 Some(egress) => egress.send(request, options.unwrap_or_default(), sent_before).await,
                 None => Err(EgressError::without_egress()),
             };

@@ -83,6 +83,13 @@ impl ReplySlot {
         *self.0.lock() = Some(reply);
     }
 
+    /// The receiver wakes when the body was read to its end, or is dropped.
+    pub(crate) fn set_observed(&self, response: http::Response<WasiBody>) -> oneshot::Receiver<()> {
+        let (read_guard, body_read) = oneshot::channel();
+        self.set(Ok(response.map(|inner| ObservedBody { inner, read_guard: Some(read_guard) }.boxed_unsync())));
+        body_read
+    }
+
     /// The resource with which a guest of WASI 0.2 fills this slot.
     pub(crate) fn into_outparam(self, host: &mut Host) -> wasmtime::Result<Resource<ResponseOutparam>> {
         host.http().new_response_outparam_from_callback(move |response| {
@@ -205,8 +212,7 @@ async fn call_p3(
                 }
             };
             let response = accessor.with(|store| response.into_http(store, sent))?;
-            let (read_guard, body_read) = oneshot::channel();
-            reply.set(Ok(response.map(|inner| ObservedBody { inner, read_guard: Some(read_guard) }.boxed_unsync())));
+            let body_read = reply.set_observed(response);
             // The guest writes the body only while this store's event loop runs. So it runs until the body is read or
             // dropped, and then until the tasks that the guest has left are done.
             body_read.await.unwrap_or_default();

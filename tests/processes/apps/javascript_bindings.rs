@@ -31,9 +31,12 @@ async fn use_bindings(cluster: &Cluster, engine: &str) {
     fs::write(&secret, "hidden").unwrap();
     cluster.onrush(0, &["secret", "set", "api-key", &format!("@{}", secret.display())]).await.success();
     let mut manifest = fs::read_to_string(format!("{PROGRAMS}/onrush.toml")).unwrap();
-    for key in ["source", "assets"] {
-        manifest = manifest.replace(&format!("{key} = \""), &format!("{key} = \"{PROGRAMS}/"));
-    }
+    let public = cluster.root().join("public");
+    fs::create_dir(&public).unwrap();
+    fs::copy(format!("{PROGRAMS}/public/about.html"), public.join("about.html")).unwrap();
+    fs::write(public.join("large.txt"), large_text()).unwrap();
+    manifest = manifest.replace("source = \"", &format!("source = \"{PROGRAMS}/"));
+    manifest = manifest.replace("assets = \"public\"", &format!("assets = '{}'", public.display()));
     up(cluster, &format!("{manifest}\n[defaults]\nengine = '{engine}'"), &[]).await.success();
 
     assert_eq!(fetch_text(cluster, "/function/web/variables").await, "hello hidden hidden");
@@ -41,17 +44,55 @@ async fn use_bindings(cluster: &Cluster, engine: &str) {
         assert!(fetch_text(cluster, &format!("/function/web/{suite}")).await.ends_with(" 0 failed"));
     }
     a_file_that_is_passed_on_stays_compressed(cluster).await;
+    a_large_body_is_passed_on(cluster).await;
     other_clients_read_what_it_stored(cluster).await;
     wait_until_outlasts_the_response(cluster).await;
     only_a_schedule_reaches_scheduled(cluster).await;
     a_clash_of_names_refuses_the_deploy(cluster, engine).await;
 }
 
+/// The node holds it for a script, even if it is compressed.
+fn large_text() -> String {
+    (0..30_000_u64).map(|line| line.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_string() + "\n").collect()
+}
+
 async fn a_file_that_is_passed_on_stays_compressed(cluster: &Cluster) {
-    let url = format!("{}/function/web/page", cluster.members[0].gateway());
-    let response = cluster.http.get(url).header("accept-encoding", "zstd, gzip").send().await.unwrap();
-    assert_eq!(response.headers()["content-encoding"], "gzip");
-    assert!(response.bytes().await.unwrap().starts_with(b"\x1f\x8b"));
+    for path in ["page", "pass/file"] {
+        let url = format!("{}/function/web/{path}", cluster.members[0].gateway());
+        let response = cluster.http.get(url).header("accept-encoding", "zstd, gzip").send().await.unwrap();
+        assert_eq!(response.headers()["content-encoding"], "gzip");
+        assert!(response.bytes().await.unwrap().starts_with(b"\x1f\x8b"));
+    }
+}
+
+async fn a_large_body_is_passed_on(cluster: &Cluster) {
+    let text = large_text();
+    let member = &cluster.members[0];
+    let stored = cluster.http.put(format!("{}/v1/objects/my-data/passed", member.api())).body(text.clone());
+    stored.send().await.unwrap().error_for_status().unwrap();
+    let url = |name: &str| format!("{}/function/web/pass/{name}", member.gateway());
+
+    for name in ["file", "object", "declared", "last"] {
+        for (request, body) in [(cluster.http.get(url(name)), text.as_str()), (cluster.http.head(url(name)), "")] {
+            let response = request.send().await.unwrap();
+            assert_eq!(response.headers()["content-length"], text.len().to_string(), "{name}");
+            assert!(!response.headers().contains_key("x-onrush-held"), "{name}");
+            assert!(response.text().await.unwrap() == body, "{name}");
+        }
+    }
+    for name in ["piped", "clone"] {
+        assert!(fetch_text(cluster, &format!("/function/web/pass/{name}")).await == text, "{name}");
+    }
+    let part = cluster.http.get(url("file")).header("range", "bytes=5-").send().await.unwrap();
+    assert_eq!(part.status(), 206);
+    assert!(part.text().await.unwrap() == text[5..]);
+
+    assert_eq!(fetch_text(cluster, "/function/web/pass/later").await, "accepted");
+    assert_eq!(await_key(cluster, "my-data", "read-later").await, text.len().to_string());
+    for name in ["too-long", "forged"] {
+        let read = async { cluster.http.get(url(name)).send().await?.error_for_status()?.bytes().await };
+        assert!(read.await.is_err(), "{name}");
+    }
 }
 
 async fn other_clients_read_what_it_stored(cluster: &Cluster) {

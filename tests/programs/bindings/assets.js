@@ -20,6 +20,19 @@ export const assetTests = ({ ASSETS: assets }) => ({
     equal([(await assets.fetch(post)).status, await post.text()], [405, "kept"]);
   },
 
+  async "a large file is readable, until its request is aborted"() {
+    const headers = { "accept-encoding": "gzip" };
+    const plain = await (await assets.fetch("/large.txt")).text();
+    const decoded = await (await assets.fetch("/large.txt", { headers })).text();
+    equal([plain.length > 100_000, plain === decoded], [true, true]);
+
+    const controller = new AbortController();
+    const response = await assets.fetch("/large.txt", { signal: controller.signal });
+    controller.abort(new Error("enough"));
+    await fails(() => response.text(), "enough");
+    await fails(() => assets.fetch("/about", { signal: controller.signal }), "enough");
+  },
+
   async "neither a path nor a redirect leaves the files"() {
     equal((await assets.fetch("/../keys/my-data")).status, 404);
     equal((await assets.fetch("/about/")).headers.get("location"), "/about");

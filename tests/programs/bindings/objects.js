@@ -30,6 +30,22 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
     equal([second.size, second.etag], [3_000_000, first.etag]);
   },
 
+  async "a body is the object as it was, whatever its size and its reader"() {
+    for (const length of [40, 40_000, 1_100_000]) {
+      const text = `${"é".padEnd(length / 2, "a")}€`.padEnd(length, "b");
+      await bucket.put("replaced", `\ufeff${text}`);
+      const [whole, streamed, cancelled, part] = await Promise.all(
+        [{}, {}, {}, { range: { offset: 5 } }].map((options) => bucket.get("replaced", options)),
+      );
+      await bucket.delete("replaced");
+      equal([(await whole?.text()) === text, whole?.bodyUsed], [true, true]);
+      equal((await new Response(streamed?.body).text()) === text, true);
+      equal((await (await part?.blob())?.text()) === text.slice(1), true);
+      await cancelled?.body.cancel();
+      for (const used of [whole, streamed, cancelled]) await fails(() => used?.text(), "");
+    }
+  },
+
   async "encoded content is returned as it was stored"() {
     await bucket.put("encoded", "not really gzip", { httpMetadata: { contentEncoding: "gzip" } });
     const object = await bucket.get("encoded");
@@ -174,12 +190,14 @@ export const objectTests = ({ MY_DATA_BUCKET: bucket }) => ({
 
   async "hundreds of unread bodies do not end the call"() {
     await Promise.all([bucket.put("unread/small", "abc"), bucket.put("unread/large", new Uint8Array(100_000))]);
-    const large = await bucket.get("unread/large");
-    const objects = await Promise.all(Array.from({ length: 350 }, () => bucket.get("unread/small")));
-    equal(new Set(await Promise.all(objects.map((object) => object?.text()))), ["abc"]);
+    const url = `${process.env.ONRUSH_STATE_URL}/objects/my-data/unread%2F`;
+    const [large, held] = [await fetch(`${url}large`), await bucket.get("unread/large")];
+    const responses = await Promise.all(Array.from({ length: 350 }, () => fetch(`${url}small`)));
+    equal(new Set(await Promise.all(responses.map((response) => response.text()))), ["abc"]);
+    equal((await held?.text())?.length, 100_000);
     // Only the snapshot engine has so few handles.
-    if ("Deno" in globalThis) equal((await large?.text())?.length, 100_000);
-    else await fails(() => large?.text(), "open and unread");
+    if ("Deno" in globalThis) equal((await large.text()).length, 100_000);
+    else await fails(() => large.text(), "open and unread");
 
     // Each upload waits for its turn while its source is open. The condition saves the writes.
     const copy = async () => {

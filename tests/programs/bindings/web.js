@@ -4,6 +4,7 @@ import { assetTests } from "./assets.js";
 import { callTests } from "./calls.js";
 import { keyTests } from "./keys.js";
 import { objectTests } from "./objects.js";
+import { passOn } from "./passed-on.js";
 import { suite, until } from "./support.js";
 
 const SUITES = { "/keys": keyTests, "/objects": objectTests, "/calls": callTests, "/files": assetTests };
@@ -15,6 +16,7 @@ export default {
     if (pathname === "/variables") return new Response(`${env.GREETING} ${env.API_KEY} ${process.env.API_KEY}`);
     if (pathname === "/sign") return new Response((await env.MY_DATA_BUCKET.createSignedUrl("shared.txt")).url);
     if (pathname === "/page") return env.ASSETS.fetch("/about", request);
+    if (pathname.startsWith("/pass/")) return passOn(pathname.slice("/pass/".length), request, env, ctx);
     if (pathname === "/later") {
       // The test sets `gate` once it has the response.
       ctx.waitUntil(until(() => env.MY_DATA.get("gate")).then((value) => env.MY_DATA.put("later", value)));

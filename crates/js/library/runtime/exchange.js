@@ -2,11 +2,12 @@
 
 import { host } from "../host.js";
 import { asBytes } from "../web/blob/bytes.js";
-import { Body, toReader } from "../web/fetch/body.js";
+import { Body, isContent, toReader } from "../web/fetch/body.js";
 import { getHeader, setDefaultHeader, setHeader } from "../web/fetch/header-list.js";
 import { HostReader, writeBody } from "../web/fetch/host-body.js";
 import { FROM_STATE, Request } from "../web/fetch/request.js";
 import { stateOf } from "../web/fetch/response.js";
+import { HELD_HEADER, HeldBody } from "./env/download.js";
 import { currentRequest, noteStatus } from "./request-line.js";
 
 export { isResponse } from "../web/fetch/response.js";
@@ -66,11 +67,18 @@ function sendStream(status, list, source, method) {
   let reader = source;
   if (source.encoded && (getHeader(list, "content-encoding") ?? getHeader(list, "content-length")) === null) {
     list.push("content-encoding", source.encoded.coding);
-    reader = source.encoded.reader;
+    const encoded = source.encoded.source;
+    if (isContent(encoded)) return void sendContent(status, list, encoded, method);
+    reader = encoded;
   }
   if (reader.contentLength) setDefaultHeader(list, "content-length", reader.contentLength);
 
-  if (method !== "HEAD") return writeBody(reader, host.startResponse(status, list), getHeader(list, "content-length"));
+  if (method !== "HEAD") {
+    const length = getHeader(list, "content-length");
+    const id = reader instanceof HeldBody && length === reader.contentLength && reader.takeId();
+    if (id) return void host.respond(status, [...list, HELD_HEADER, id], null);
+    return writeBody(reader, host.startResponse(status, list), length);
+  }
   reader.cancel();
   host.respond(status, list, null);
   return undefined;

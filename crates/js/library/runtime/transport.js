@@ -3,14 +3,19 @@
 import { concatenate } from "../web/blob/bytes.js";
 import { Body, toReader } from "../web/fetch/body.js";
 import { decodeContent } from "../web/fetch/content-coding.js";
-import { getHeader, setDefaultHeader } from "../web/fetch/header-list.js";
+import { getHeader } from "../web/fetch/header-list.js";
 import { bodyOf, usableBodyOf } from "../web/fetch/message.js";
 import { createRequestState, FROM_STATE, findState, headerListOf, optionsOf, Request } from "../web/fetch/request.js";
 import { toRequestUrl } from "../web/fetch/request-init.js";
+import { requestLimit } from "../web/fetch/request-limit.js";
 import { createResponse, isNullBodyStatus, isResponse, stateOf } from "../web/fetch/response.js";
 import { STATUS_TEXTS } from "../web/fetch/status-text.js";
 import { transmit } from "../web/fetch/transport.js";
+import { HeldBody, MAX_WHOLE_BYTES } from "./env/download.js";
 
+export { offerCodings } from "../web/fetch/content-coding.js";
+
+/** @typedef {import("./env/download.js").Download} Download */
 /** @typedef {import("../host-api").Bytes} Bytes */
 /** @typedef {import("../host-api").HeaderList} HeaderList */
 
@@ -29,33 +34,51 @@ export async function sendRequest(method, url, headers, body) {
 
   const hasBody = method !== "HEAD" && !isNullBodyStatus(status);
   if (!hasBody) reader.cancel();
-  // Responses inside a node have no `content-length`, but objects are read as a range.
-  const [first, last] = getHeader(list, "content-range")?.match(/\d+/g) ?? [];
-  if (status === 206) reader.contentLength = String(Number(last) + 1 - Number(first));
   return /** @type {never} */ (createResponse({ status, list, body: hasBody ? new Body(reader) : null }));
 }
 
 /**
- * The program reads the file decoded. If it only passes the body on, its client gets the compressed file.
+ * The same for a request without a body.
+ * @param {string} method
  * @param {string} url
- * @param {unknown} request Has the method, headers and signal.
+ * @param {HeaderList} list
+ * @param {boolean} isLate Whether it opens a body that `mayLeaveUnopened` has accepted.
  */
-export async function requestFile(url, request) {
-  const state = createRequestState(request, undefined);
-  const { method, followedSignal: signal } = state;
-  const requestList = headerListOf(state);
-  setDefaultHeader(requestList, "accept-encoding", "identity");
+export async function openRequest(method, url, list, isLate) {
+  const response = await transmit({ method, url, list, source: null, signal: undefined, usesSpare: isLate });
+  return { status: response.status, list: response.list, source: response.reader };
+}
 
-  signal?.throwIfAborted();
-  const { status, list, reader } = await transmit({ method, url, list: requestList, source: null, signal });
-  if (method === "HEAD" || isNullBodyStatus(status)) {
-    reader.cancel();
-    return createResponse({ status, list, body: null });
-  }
+/**
+ * If not, the body is opened before the script gets it.
+ * @type {(body: HeldBody) => boolean}
+ */
+export const mayLeaveUnopened = () => requestLimit().reserveSpare();
 
+/**
+ * Of the headers, only the type is certain to be kept.
+ * @param {Download} download
+ * @param {boolean} isReadWhole
+ * @returns {Response}
+ */
+export function toResponse({ status, list, source }, isReadWhole) {
+  if (isReadWhole && source instanceof HeldBody) source.maxWholeBytes = MAX_WHOLE_BYTES;
+  return /** @type {never} */ (createResponse({ status, list, body: new Body(source) }));
+}
+
+/**
+ * The program reads the file decoded. If it only passes the body on, its client gets the compressed file.
+ * @param {Download} file
+ * @param {boolean} hasBody
+ * @returns {unknown}
+ */
+export function toFileResponse({ status, list, source }, hasBody) {
   const coding = getHeader(list, "content-encoding");
+  if (!hasBody || coding === null) return createResponse({ status, list, body: hasBody ? new Body(source) : null });
+
+  const reader = toReader(source);
   const decoded = decodeContent(reader, list);
-  if (coding !== null && decoded !== reader) decoded.encoded = { coding, reader };
+  if (decoded !== reader) decoded.encoded = { coding, source };
   return createResponse({ status, list, body: new Body(decoded) });
 }
 

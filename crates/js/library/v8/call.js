@@ -46,9 +46,8 @@ export class Call {
    * @type {Response | undefined}
    */
   response;
-  /** Whether the response may have a stream that needs other headers. Reading `body` would slow any other. */
-  hasOwnStream = false;
-  hasReturned = false;
+  /** How many streams it has that `restoreBody` must replace. Reading the `body` of any other response slows it. */
+  ownStreams = 0;
   /** For `request-line.js`. */
   status = 0;
   hasTrace = false;
@@ -57,6 +56,9 @@ export class Call {
    * @type {Response[] | undefined}
    */
   #received;
+  /** @type {import("../runtime/env/download.js").HeldBody[] | undefined} */
+  #unopened;
+  #hasReturned = false;
   #pendingTasks = 0;
   #isWatched = false;
   #exchange;
@@ -86,7 +88,7 @@ export class Call {
   /** @param {Promise<unknown>} work Delays the end of the call. */
   extend(work) {
     // Deno tells when the response is sent only if it is asked before it has the response. That slows the call.
-    if (!this.#isWatched && !this.hasReturned) {
+    if (!this.#isWatched && !this.#hasReturned) {
       this.#isWatched = true;
       this.extend(this.#exchange.completed);
     }
@@ -108,6 +110,23 @@ export class Call {
       this.#received.push(response);
     };
     this.extend(pending.then(keep));
+  }
+
+  /**
+   * Returns false if the response can no longer name the body.
+   * @param {import("../runtime/env/download.js").HeldBody} body
+   */
+  keepUnopened(body) {
+    if (this.#hasReturned) return false;
+    this.#unopened ??= [];
+    this.#unopened.push(body);
+    return true;
+  }
+
+  /** The bodies that the node still holds become ordinary ones, which last as long as the call's work. */
+  endHandler() {
+    if (this.#unopened) for (const body of this.#unopened.splice(0)) body.open(true);
+    this.#hasReturned = true;
   }
 
   #closeUnread() {

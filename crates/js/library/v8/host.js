@@ -4,11 +4,13 @@ import { toPairs } from "../runtime/env/small-request.js";
 import { STATE_URL } from "../runtime/settings.js";
 import { currentCall } from "./call.js";
 import { Deno } from "./deno.js";
-import { sendRequest } from "./transport.js";
+import { sendWhole } from "./transport.js";
 import { Response } from "./web.js";
 
 /** As in `src/v8.rs`. */
 export const SECRET_PREFIX = "ONRUSH_SECRET_";
+
+const LARGE_BYTES = 16 << 10;
 
 const variables = Deno.env.toObject();
 const encoder = new TextEncoder();
@@ -27,10 +29,12 @@ export const host = {
     if (call) call.response ??= new Response(/** @type {BodyInit} */ (body), { status, headers: toPairs(list) });
   },
 
-  async requestState(method, path, list, body, convert, isText) {
-    const response = await sendRequest(method, `${STATE_URL}/${path}`, toPairs(list), /** @type {BodyInit} */ (body));
-    const content = await response.bytes();
-    if (isText) return convert(response.status, /** @type {never} */ (decoder.decode(content)), []);
-    return convert(response.status, /** @type {never} */ (content), [...response.headers].flat());
+  async requestState(method, path, headers, body, convert, isText) {
+    const { status, list, content } = await sendWhole(method, `${STATE_URL}/${path}`, headers, body);
+    if (!isText) return convert(status, /** @type {never} */ (content), list);
+    const text = decoder.decode(content);
+    // Large buffers that wait for the collector make it run far more often.
+    if (content.length > LARGE_BYTES) content.buffer.transfer(0);
+    return convert(status, /** @type {never} */ (text), []);
   },
 };

@@ -6,12 +6,13 @@ import * as identityStreams from "../runtime/identity-streams.js";
 import { noteError } from "../runtime/request-line.js";
 import { applySettings, processVariables } from "../runtime/settings.js";
 import { describeException, formatStack, withCaller } from "../runtime/stack-trace.js";
+import { noteOwnStream } from "./bodies.js";
 import { nameModules } from "./bundle.js";
 import { currentCall, finishWork, tagLines } from "./call.js";
 import { Deno } from "./deno.js";
 import { SECRET_PREFIX } from "./host.js";
 import { serve } from "./serve.js";
-import { fetch, noteOwnStream } from "./transport.js";
+import { fetch } from "./transport.js";
 
 export { evaluators, namespaces } from "./commonjs.js";
 

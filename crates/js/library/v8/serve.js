@@ -10,9 +10,10 @@ import {
 } from "../runtime/handlers.js";
 import { FAILED_STATUS, noteStatus } from "../runtime/request-line.js";
 import { settings } from "../runtime/settings.js";
+import { restoreBody } from "./bodies.js";
 import { Call, currentCall, tagLines } from "./call.js";
 import { callPort, Deno } from "./deno.js";
-import { CALL_HEADER, restoreBody } from "./transport.js";
+import { CALL_HEADER } from "./transport.js";
 import { Request, Response } from "./web.js";
 
 /** Its value is the reason. */
@@ -79,7 +80,7 @@ function toWorkerRequest(request, call) {
  */
 async function respondAfter(work, call) {
   const failure = await work.catch(fail);
-  call.hasReturned = true;
+  call.endHandler();
   recordStatus(call, call.response?.status ?? FAILED_STATUS);
   return /** @type {globalThis.Response} */ (call.response ?? failure);
 }
@@ -89,12 +90,13 @@ async function respondAfter(work, call) {
  * @param {Call} call
  */
 function checkResponse(response, call) {
-  call.hasReturned = true;
   if (!(response instanceof Response)) return refuse(describeWrongResult(response));
   if (response.status === 0) return refuse("the handler returned Response.error(); expected a response with a status");
   if (response.bodyUsed) return refuse("the body of the handler's response has already been read; return a clone()");
   recordStatus(call, response.status);
-  return call.hasOwnStream ? restoreBody(response) : response;
+  const restored = call.ownStreams > 0 ? restoreBody(response, call.method) : response;
+  call.endHandler();
+  return restored;
 }
 
 /**
@@ -118,7 +120,7 @@ function fail(error) {
 function refuse(reason) {
   const call = currentCall();
   if (call) {
-    call.hasReturned = true;
+    call.endHandler();
     recordStatus(call, call.response?.status ?? FAILED_STATUS);
   }
   return new Response(null, { status: 500, headers: { [FAILURE_HEADER]: encodeURIComponent(reason.toWellFormed()) } });

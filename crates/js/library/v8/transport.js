@@ -1,12 +1,16 @@
 // `fetch`, and the exports of `runtime/transport.js`. All requests go to the node as to a proxy, which applies `egress`
 // and its limits as on the other engine. Its side of the headers is `script/headers.rs` in `onrush-process`.
 
+import { HeldBody } from "../runtime/env/download.js";
 import { toPairs } from "../runtime/env/small-request.js";
 import { originServer, routeToOrigin } from "../runtime/origin-server.js";
 import { STATE_URL } from "../runtime/settings.js";
-import { concatenate } from "../web/blob/bytes.js";
+import { asBytes, concatenate } from "../web/blob/bytes.js";
+import { deleteHeader, findHeader, getHeader, setHeader } from "../web/fetch/header-list.js";
+import { noteOwnStream, readStream, streamDecoded, streamSource } from "./bodies.js";
 import { currentCall } from "./call.js";
 import { Deno, nodePort } from "./deno.js";
+import { MAX_IDLE_CONNECTIONS, sendToNode } from "./node-client.js";
 import { DECLARED_LENGTH, ReadableStream, Request, Response } from "./web.js";
 
 /** @typedef {import("../host-api").Bytes} Bytes */
@@ -26,20 +30,14 @@ const STATE_ORIGIN = "http://state.onrush.internal/";
 /** Where Neon's driver sends the statements for the `connectionString` of a database. */
 const SQL_URL = /^https?:\/\/api\.sql\.onrush\.internal\/sql$/;
 
-/** Well below what the node accepts, or idle connections would keep new ones waiting. */
-const MAX_IDLE_CONNECTIONS = 64;
+/** A larger object is read in chunks even if the script wants all of it. */
+const MAX_WHOLE_BYTES = 16 << 20;
 
 /** The formats of `DecompressionStream`. */
 const FORMATS = new Map(Object.entries({ gzip: "gzip", "x-gzip": "gzip", deflate: "deflate", br: "brotli" }));
 const NULL_BODY_STATUSES = [204, 205, 304];
 
 const denoFetch = globalThis.fetch;
-
-/**
- * The compressed form of each decoded file.
- * @type {WeakMap<globalThis.ReadableStream, { coding: string, source: globalThis.ReadableStream }>}
- */
-const compressedFiles = new WeakMap();
 
 /**
  * Created for the first request, because that takes some milliseconds.
@@ -63,9 +61,9 @@ export async function fetch(input, init = undefined) {
   if (/^(?:no-cache|no-store|reload)$/.test(init?.cache ?? "") && !headers.has("cache-control")) {
     headers.set("cache-control", init?.cache === "no-store" ? "no-cache, no-store" : "no-cache");
   }
-  offerCodings(headers);
+  headers.set("accept-encoding", chooseCodings(headers.get("accept-encoding"), headers.has("range")));
   declareLength(headers, init?.body);
-  return await own(transmit(request, request.redirect).then((raw) => decode(raw, false)));
+  return await own(transmit(request, request.redirect).then(decode));
 }
 
 function ownUrl() {
@@ -74,13 +72,19 @@ function ownUrl() {
 
 /**
  * Offers only codings that can be decoded, also if the headers come from a browser's request.
- * @param {globalThis.Headers} headers
+ * @param {string | null} accepted
+ * @param {boolean} hasRange A range of compressed bytes cannot be decoded.
  */
-function offerCodings(headers) {
-  // A range of compressed bytes cannot be decoded.
-  const wanted = headers.has("range") ? "" : (headers.get("accept-encoding") ?? "gzip, deflate");
+function chooseCodings(accepted, hasRange) {
+  const wanted = hasRange ? "" : (accepted ?? "gzip, deflate");
   const offered = wanted.split(/\s*,\s*/).filter((item) => FORMATS.has(item.split(";")[0].trim().toLowerCase()));
-  headers.set("accept-encoding", offered.join(", ") || "identity");
+  return offered.join(", ") || "identity";
+}
+
+/** @param {HeaderList} list */
+export function offerCodings(list) {
+  const hasRange = getHeader(list, "range") !== null;
+  setHeader(list, "accept-encoding", chooseCodings(getHeader(list, "accept-encoding"), hasRange));
 }
 
 /**
@@ -140,15 +144,14 @@ function own(pending) {
 /**
  * If it decodes, removes the headers that describe the encoded bytes, so that the response can be passed on.
  * @param {globalThis.Response} response
- * @param {boolean} isFile
  */
-function decode(response, isFile) {
+function decode(response) {
   const coding = response.headers.get(CODING_HEADER);
   const format = FORMATS.get(coding?.toLowerCase() ?? "");
   const source = format ? response.body : null;
   if (coding === null || source === null) return showCoding(response);
 
-  // Lazily, because the source must stay unread if it is passed on.
+  // Lazily, so that the end of the call closes a source that was not read.
   /** @type {ReadableStreamDefaultReader | undefined} */
   let reader;
   const pull = async (/** @type {ReadableStreamDefaultController} */ controller) => {
@@ -157,10 +160,6 @@ function decode(response, isFile) {
     return done ? controller.close() : controller.enqueue(value);
   };
   const body = new ReadableStream({ pull, cancel: (reason) => (reader ?? source).cancel(reason) }, { highWaterMark: 0 });
-  if (isFile) {
-    compressedFiles.set(body, { coding, source });
-    noteOwnStream();
-  }
   const decoded = copyResponse(response, body);
   decoded.headers.delete(CODING_HEADER);
   decoded.headers.delete("content-length");
@@ -184,7 +183,7 @@ function showCoding(response) {
 function keepLength(response) {
   const get = () => {
     const body = Reflect.get(Response.prototype, "body", response);
-    const length = findLength(response);
+    const length = response.headers.get("content-length");
     if (body && length && !(DECLARED_LENGTH in body)) {
       Object.defineProperty(body, DECLARED_LENGTH, { value: length });
       noteOwnStream();
@@ -192,13 +191,6 @@ function keepLength(response) {
     return body;
   };
   return Object.defineProperty(response, "body", { get, configurable: true });
-}
-
-/** @param {globalThis.Response} response */
-function findLength({ headers, status }) {
-  // Objects are read as a range.
-  const [first, last] = (status === 206 && headers.get("content-range")?.match(/\d+/g)) || [];
-  return headers.get("content-length") ?? (last && String(Number(last) + 1 - Number(first)));
 }
 
 /**
@@ -211,32 +203,6 @@ function copyResponse(response, body) {
   return Object.defineProperties(copy, { url: { value: url }, redirected: { value: redirected } });
 }
 
-export function noteOwnStream() {
-  const call = currentCall();
-  if (call) call.hasOwnStream = true;
-}
-
-/**
- * The response for a client: a file that was not read is compressed again, and a stream has its declared length.
- * @param {globalThis.Response} response
- */
-export function restoreBody(response) {
-  const { body, headers } = response;
-  if (body === null || headers.has("content-length")) return response;
-  const file = headers.has("content-encoding") ? undefined : compressedFiles.get(body);
-  const length = Reflect.get(body, DECLARED_LENGTH);
-  if (!file && !length) return response;
-
-  const restored = new Response(file?.source ?? body, response);
-  if (file) {
-    body.getReader();
-    restored.headers.set("content-encoding", file.coding);
-  } else {
-    restored.headers.set("content-length", length);
-  }
-  return restored;
-}
-
 /** @type {typeof import("../runtime/transport.js").sendRequest} */
 export async function sendRequest(method, url, headers, body) {
   const request = new Request(url, { method, headers, body });
@@ -244,17 +210,72 @@ export async function sendRequest(method, url, headers, body) {
   return await own(transmit(request, "manual").then(showCoding));
 }
 
+/** @type {typeof import("../runtime/transport.js").openRequest} */
+export async function openRequest(method, url, headers) {
+  const response = await own(transmit(new Request(url, { method, headers: toPairs(headers) }), "manual"));
+  const source = readStream(() => {
+    if (response.bodyUsed) throw new TypeError("cannot read the body: its call has ended");
+    return response.body;
+  });
+  source.contentLength = response.headers.get("content-length");
+  return { status: response.status, list: renameCoding(toList(response.headers)), source };
+}
+
 /**
- * @param {string} url
- * @param {globalThis.Request} given
+ * A request to the node whose two bodies are in memory.
+ * @type {typeof sendToNode}
  */
-export async function requestFile(url, given) {
-  const request = new Request(url, given);
-  if (!request.headers.has("accept-encoding")) request.headers.set("accept-encoding", "identity");
-  offerCodings(request.headers);
-  const pending = transmit(request, "manual").then((raw) => decode(raw, true));
-  // Unlike the headers from `fetch`, those of a file can be changed.
-  return await own(pending.then((response) => new Response(response.body, response)));
+export async function sendWhole(method, url, headers, body) {
+  const list = [...headers, FOR_NODE_HEADER, "1"];
+  const token = currentCall()?.token;
+  if (token) setHeader(list, CALL_HEADER, token);
+  try {
+    const response = await sendToNode(method, url, list, body);
+    renameCoding(response.list);
+    return response;
+  } catch (error) {
+    throw networkError(url, /** @type {Error} */ (error).message);
+  }
+}
+
+/** @param {HeaderList} list */
+function renameCoding(list) {
+  for (let at = findHeader(list, CODING_HEADER, 0); at >= 0; at = findHeader(list, CODING_HEADER, at)) {
+    list[at] = "content-encoding";
+  }
+  return list;
+}
+
+/** @param {globalThis.Headers} headers */
+function toList(headers) {
+  const list = [];
+  for (const [name, value] of headers) list.push(name, value);
+  return list;
+}
+
+/** @type {typeof import("../runtime/transport.js").mayLeaveUnopened} */
+export function mayLeaveUnopened(body) {
+  return currentCall()?.keepUnopened(body) ?? false;
+}
+
+/** @type {typeof import("../runtime/transport.js").toResponse} */
+export function toResponse({ status, list, source }, isReadWhole) {
+  if (isReadWhole && source instanceof HeldBody) source.maxWholeBytes = MAX_WHOLE_BYTES;
+  const body = isReadWhole && source instanceof Uint8Array ? source : streamSource(source);
+  return new Response(body, { status, headers: { "content-type": getHeader(list, "content-type") ?? "" } });
+}
+
+/** @type {typeof import("../runtime/transport.js").toFileResponse} */
+export function toFileResponse({ status, list, source }, hasBody) {
+  const coding = hasBody ? getHeader(list, "content-encoding") : null;
+  const format = FORMATS.get(coding?.toLowerCase() ?? "");
+  /** @param {globalThis.ReadableStream | null} body */
+  const respond = (body) => new Response(body, { status, headers: toPairs(list) });
+  if (!coding || !format) return respond(hasBody ? streamSource(source) : null);
+
+  deleteHeader(list, "content-encoding");
+  deleteHeader(list, "content-length");
+  return respond(streamDecoded(source, coding, format));
 }
 
 /**
@@ -270,7 +291,7 @@ export function retarget(input, init, convertUrl) {
 /** @type {typeof import("../runtime/transport.js").describeRequest} */
 export function describeRequest(input) {
   const { method, url, headers } = input instanceof Request ? input : new Request(String(input));
-  return { method, url, list: [...headers].flat() };
+  return { method, url, list: toList(headers) };
 }
 
 /** @type {typeof import("../runtime/transport.js").describeResponse} */
@@ -288,7 +309,7 @@ export function describeResponse(response) {
     }
     return concatenate(chunks);
   };
-  return { status: response.status, list: [...response.headers].flat(), read };
+  return { status: response.status, list: toList(response.headers), read };
 }
 
 /**
@@ -302,5 +323,5 @@ export function createStoredResponse(status, list, content) {
 
 /** @param {Bytes | string} content */
 export function toStream(content) {
-  return new Response(content).body;
+  return streamSource(asBytes(content));
 }

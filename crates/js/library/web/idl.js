@@ -51,7 +51,8 @@ class Existing {
  * The internal state of an interface's instances. It is private like a `#field`, but modules can share it.
  * @template T
  * @typedef {object} Slot
- * @property {<O extends object>(object: O, state: T) => O} attach
+ * @property {<O extends object>(object: O, state: T | (() => T)) => O} attach A function creates the state at its
+ *   first use.
  * @property {(value: unknown) => boolean} has
  * @property {(value: unknown) => T} get Throws a TypeError for anything but an instance.
  */
@@ -63,12 +64,12 @@ class Existing {
  */
 export function createSlot(name) {
   class Holder extends Existing {
-    /** @type {T} */
+    /** @type {T | (() => T)} */
     #state;
 
     /**
      * @param {object} object
-     * @param {T} state
+     * @param {T | (() => T)} state
      */
     constructor(object, state) {
       super(object);
@@ -80,8 +81,11 @@ export function createSlot(name) {
       attach: (object, state) => new Holder(object, state) && object,
       has: (value) => typeof value === "object" && value !== null && #state in value,
       get(value) {
-        if (typeof value === "object" && value !== null && #state in value) return value.#state;
-        throw new TypeError(`expected an instance of ${name}`);
+        if (typeof value !== "object" || value === null || !(#state in value)) {
+          throw new TypeError(`expected an instance of ${name}`);
+        }
+        if (typeof value.#state === "function") value.#state = /** @type {() => T} */ (value.#state)();
+        return value.#state;
       },
     };
   }

@@ -32,17 +32,17 @@ async fn the_http_interface_stores_the_body_of_a_request() {
     let state = guest_state();
     let instance = Arc::new(());
     let stored = state
-        .answer(request("PUT", "/keys/sessions/a", "hello"), Arc::downgrade(&instance), ParentCall::default())
+        .answer(request("PUT", "/keys/sessions/a", "hello"), Arc::downgrade(&instance), ParentCall::default(), None)
         .await
         .unwrap();
     assert_eq!(stored.status(), StatusCode::NO_CONTENT);
     let read = state
-        .answer(request("GET", "/keys/sessions/a", ""), Arc::downgrade(&instance), ParentCall::default())
+        .answer(request("GET", "/keys/sessions/a", ""), Arc::downgrade(&instance), ParentCall::default(), None)
         .await
         .unwrap();
     assert_eq!(read.into_body().collect().await.unwrap().to_bytes(), "hello");
     let refused = state
-        .answer(request("GET", "/keys/sessions.blog/a", ""), Arc::downgrade(&instance), ParentCall::default())
+        .answer(request("GET", "/keys/sessions.blog/a", ""), Arc::downgrade(&instance), ParentCall::default(), None)
         .await
         .unwrap();
     assert_eq!(refused.status(), StatusCode::FORBIDDEN, "a store of another namespace");
@@ -51,8 +51,10 @@ async fn the_http_interface_stores_the_body_of_a_request() {
 #[tokio::test]
 async fn a_body_that_ends_with_its_instance_is_not_stored() {
     let state = guest_state();
-    let refused =
-        state.answer(request("PUT", "/keys/sessions/a", "half"), Weak::new(), ParentCall::default()).await.unwrap();
+    let refused = state
+        .answer(request("PUT", "/keys/sessions/a", "half"), Weak::new(), ParentCall::default(), None)
+        .await
+        .unwrap();
     assert_eq!(refused.status(), StatusCode::BAD_REQUEST);
     assert!(!state.open("sessions").unwrap().exists("a".to_owned()).await.unwrap());
 }

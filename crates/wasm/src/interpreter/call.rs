@@ -4,18 +4,20 @@
 use http::{HeaderMap, StatusCode, header::HOST, uri::Scheme};
 use http_body_util::BodyExt as _;
 use onrush_invoke::Body;
+use tokio::sync::oneshot;
 use wasmtime::{
     Store, StoreContextMut,
     component::{ComponentExportIndex, Func, InstancePre, Linker, Resource},
     error::Context as _,
 };
-use wasmtime_wasi_http::p2::body::HostIncomingBody;
+use wasmtime_wasi_http::{WasiBody, p2::body::HostIncomingBody};
 
 use super::{
     message::{HeaderList, encode_headers, parse_headers, whole_body},
     state_request::{self, StateRequests},
 };
 use crate::{
+    guest_state::to_wasi_body,
     host::Host,
     instance::{ReplySlot, request_body_error},
 };
@@ -41,6 +43,8 @@ pub(crate) struct SnapshotCall {
     headers: HeaderMap,
     body: Option<Body>,
     reply: ReplySlot,
+    /// Only if the reply has a held body.
+    body_read: Option<oneshot::Receiver<()>>,
     /// `None` until the first one.
     pub(super) state_requests: Option<Resource<StateRequests>>,
 }
@@ -66,15 +70,22 @@ impl SnapshotEntry {
     ) -> wasmtime::Result<()> {
         let url = absolute_url(&request)?;
         let (head, body) = request.into_parts();
-        let call = SnapshotCall { headers: head.headers, body: Some(body), reply, state_requests: None };
+        let call =
+            SnapshotCall { headers: head.headers, body: Some(body), reply, body_read: None, state_requests: None };
         store.data_mut().snapshot_call = Some(call);
 
         let entry_point = self.0.typed::<(&str, &str), ()>(&*store)?;
         let outcome = entry_point.call_async(&mut *store, (head.method.as_str(), &url)).await;
         let call = store.data_mut().snapshot_call.take();
+        *store.data_mut().held_bodies() = None;
         outcome?;
-        if let Some(requests) = call.and_then(|call| call.state_requests) {
+        let Some(SnapshotCall { state_requests, body_read, .. }) = call else { return Ok(()) };
+        if let Some(requests) = state_requests {
             store.data_mut().table().delete(requests)?;
+        }
+        if let Some(body_read) = body_read {
+            // The call keeps its deadline and its permit, as if it wrote the body.
+            body_read.await.unwrap_or_default();
         }
         Ok(())
     }
@@ -110,9 +121,20 @@ pub(super) fn add_to_linker(linker: &mut Linker<Host>, max_header_bytes: usize) 
         let mut response = http::Response::new(whole_body(body));
         *response.status_mut() = status;
         *response.headers_mut() = headers;
-        current_call(host)?.reply.set(Ok(response));
+        send_reply(host, response)?;
         Ok((Ok(()),))
     })
+}
+
+fn send_reply(host: &mut Host, mut response: http::Response<WasiBody>) -> wasmtime::Result<()> {
+    let held = host.held_bodies().as_ref().map_or(Ok(None), |held| held.take_for_reply(response.headers_mut()));
+    let call = current_call(host)?;
+    match held {
+        Ok(None) => call.reply.set(Ok(response)),
+        Ok(Some(body)) => call.body_read = Some(call.reply.set_observed(response.map(|_| to_wasi_body(body)))),
+        Err(error) => call.reply.set(Err(error.to_string())),
+    }
+    Ok(())
 }
 
 pub(super) fn current_call(host: &mut Host) -> wasmtime::Result<&mut SnapshotCall> {

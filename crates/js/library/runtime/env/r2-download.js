@@ -1,7 +1,10 @@
 // `head` and `get` of a bucket.
 
+import { getHeader, toHeaderValue } from "../../web/fetch/header-list.js";
+import { toResponse } from "../transport.js";
+import { download, dropBody } from "./download.js";
 import { encodeSegment, readOptions } from "./input.js";
-import { discard, expectSuccess, OnrushError, request, send } from "./platform.js";
+import { discard, OnrushError, parseError, readError, request } from "./platform.js";
 import { describeObject, R2Object, R2ObjectBody } from "./r2-object.js";
 import { conditionHeaders, rangeHeaders } from "./r2-options.js";
 
@@ -9,8 +12,8 @@ import { conditionHeaders, rangeHeaders } from "./r2-options.js";
 /** @typedef {{ onlyIf?: Conditional | Headers, range?: import("./r2-options.js").Range | Headers }} GetOptions */
 
 /**
- * Responses inside a node have no `content-length`, so the size comes from `content-range`. This range selects all of
- * any object, and gets the status 200 only for an empty one.
+ * The size comes from `content-range`, because responses inside a node have no `content-length`. This range selects all
+ * of any object, and gets the status 200 only for an empty one.
  */
 const WHOLE_OBJECT = `bytes=-${Number.MAX_SAFE_INTEGER}`;
 
@@ -30,12 +33,16 @@ export function objectPath(store, key) {
  */
 export async function headObject(store, key) {
   const path = objectPath(store, key);
-  const response = await send("HEAD", path);
-  if (response.status === 404) return null;
-  // The response to `HEAD` has no room for the error's message.
-  if (!response.ok) await discard(await request("GET", path));
-  const { headers } = await expectSuccess(response);
-  return new R2Object(describeObject(key, Number(headers.get("content-length")), headers));
+  const response = await download("HEAD", path, []);
+  const { status, list } = response;
+  dropBody(response);
+  if (status === 404) return null;
+  if (status > 299) {
+    // The response to `HEAD` has no room for the error's message.
+    await discard(await request("GET", path));
+    throw parseError(status, "");
+  }
+  return new R2Object(describeObject(key, Number(getHeader(list, "content-length")), list));
 }
 
 /**
@@ -46,27 +53,42 @@ export async function headObject(store, key) {
  */
 export async function getObject(store, key, options) {
   const { onlyIf, range } = readOptions(options, ["onlyIf", "range"], { ssecKey: NO_CUSTOMER_KEYS });
-  const conditions = conditionHeaders(onlyIf, "read");
-  const part = rangeHeaders(range);
-  const download = (selection = {}) =>
-    send("GET", objectPath(store, key), { headers: { ...conditions, range: WHOLE_OBJECT, ...selection } });
+  const conditions = onlyIf === undefined ? undefined : conditionHeaders(onlyIf, "read");
+  const part = range === undefined ? {} : rangeHeaders(range);
+  const read = (selection = {}) =>
+    download("GET", objectPath(store, key), toList({ ...conditions, range: WHOLE_OBJECT, ...selection }));
 
-  let response = await download(part);
+  let response = await read(part);
   // The client's range was invalid or its `if-range` outdated, so it gets the whole object.
-  if (part.range && response.status === 200) response = await discard(response).then(() => download());
-
-  if (response.status === 404) return discard(response);
-  if (response.status === 304 || response.status === 412) return discard(response).then(() => headObject(store, key));
-  if (response.status === 416) {
-    await discard(response);
-    throw new OnrushError(416, { code: "bad_request", message: `the range ${part.range} is outside the object` });
+  if (part.range && response.status === 200) {
+    dropBody(response);
+    response = await read();
   }
 
-  const { headers } = await expectSuccess(response);
-  const { size, ...selected } = parseContentRange(headers.get("content-range"));
+  const { status, list } = response;
+  if (status === 404) return dropBody(response);
+  if (status === 304 || status === 412 || status === 416) {
+    dropBody(response);
+    if (status !== 416) return await headObject(store, key);
+    throw new OnrushError(416, { code: "bad_request", message: `the range ${part.range} is outside the object` });
+  }
+  if (status > 299) throw await readError(toResponse(response, true));
+
+  const { size, offset, length } = parseContentRange(getHeader(list, "content-range"));
+  const description = describeObject(key, size, list);
   // Workers' code expects `range` if it has asked for one, and often takes its presence for a reason to send 206.
-  const hasRange = part.range || (range && "offset" in range);
-  return new R2ObjectBody({ ...describeObject(key, size, headers), range: hasRange ? selected : undefined }, response);
+  if (part.range || (range && "offset" in range)) description.range = { offset, length };
+  if (!(response.source instanceof Uint8Array)) response.source.contentLength = `${length}`;
+  return new R2ObjectBody(description, response);
+}
+
+/** @param {import("./platform.js").Fields} fields */
+function toList(fields) {
+  const list = [];
+  for (const name of Object.keys(fields)) {
+    if (fields[name] !== undefined && fields[name] !== null) list.push(name, toHeaderValue(fields[name]));
+  }
+  return list;
 }
 
 /** @param {string | null} header */

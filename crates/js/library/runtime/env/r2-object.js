@@ -1,7 +1,11 @@
 // What a bucket returns: the description of an object, with or without its content.
 
 import { host } from "../../host.js";
+import { withoutByteOrderMark } from "../../web/blob/bytes.js";
+import { getHeader } from "../../web/fetch/header-list.js";
 import { settings } from "../settings.js";
+import { toResponse } from "../transport.js";
+import { HeldBody } from "./download.js";
 
 /** @typedef {Partial<Record<keyof typeof STORED_HEADERS, string>>} HttpMetadata */
 /** @typedef {{ offset: number, length: number }} ByteRange */
@@ -24,6 +28,8 @@ export const STORED_HEADERS = {
   contentEncoding: "content-encoding",
   cacheControl: "cache-control",
 };
+
+const STORED_PAIRS = Object.entries(STORED_HEADERS);
 
 const BEYOND_LATIN_1 = /[\u0100-\uffff]/;
 
@@ -50,43 +56,57 @@ export class R2Object {
 }
 
 export class R2ObjectBody extends R2Object {
+  #download;
+  /** @type {Response | undefined} */
   #response;
 
   /**
    * @param {ObjectDescription} description
-   * @param {Response} response
+   * @param {import("./download.js").Download} download
    */
-  constructor(description, response) {
+  constructor(description, download) {
     super(description);
-    this.#response = response;
+    this.#download = download;
   }
 
   get body() {
-    return this.#response.body;
+    return this.#open(false).body;
   }
 
   get bodyUsed() {
-    return this.#response.bodyUsed;
+    return this.#response?.bodyUsed ?? false;
   }
 
   arrayBuffer() {
-    return this.#response.arrayBuffer();
+    return this.#open(true).arrayBuffer();
   }
 
   bytes() {
-    return this.#response.bytes();
+    return this.#open(true).bytes();
   }
 
-  text() {
-    return this.#response.text();
+  async text() {
+    const { source } = this.#download;
+    const direct = !this.#response && source instanceof HeldBody && source.readText();
+    if (!direct) return await this.#open(true).text();
+    // An empty body stands for the one that is used up.
+    this.#download.source = new Uint8Array();
+    const [text] = await Promise.all([direct, this.#open(true).text()]);
+    return withoutByteOrderMark(text);
   }
 
-  json() {
-    return this.#response.json();
+  async json() {
+    return JSON.parse(await this.text());
   }
 
   blob() {
-    return this.#response.blob();
+    return this.#open(true).blob();
+  }
+
+  /** @param {boolean} isReadWhole */
+  #open(isReadWhole) {
+    this.#response ??= toResponse(this.#download, isReadWhole);
+    return this.#response;
   }
 }
 
@@ -111,15 +131,17 @@ class R2Checksums {
 /**
  * @param {string} key
  * @param {number} size
- * @param {Headers} headers Of a download.
+ * @param {import("../../host-api").HeaderList} list Of a download.
  * @returns {ObjectDescription}
  */
-export function describeObject(key, size, headers) {
+export function describeObject(key, size, list) {
+  const headers = { get: (/** @type {string} */ name) => getHeader(list, name) };
   const uploaded = new Date(headers.get("last-modified") ?? 0);
   const httpMetadata = fromHeaders(headers);
   // Workers have defaults of their own.
   if (settings.isWorker && headers.get("defaulted-header") === "cache-control") delete httpMetadata.cacheControl;
-  const customMetadata = JSON.parse(headers.get("custom-metadata") ?? "{}");
+  const custom = headers.get("custom-metadata");
+  const customMetadata = custom === null ? {} : JSON.parse(custom);
   return { key: String(key), size, digest: readDigest(headers), uploaded, httpMetadata, customMetadata };
 }
 
@@ -133,18 +155,23 @@ export function formatCustomMetadata(metadata) {
   return JSON.stringify(metadata).replace(/[\x7f-\uffff]/g, escapeUnit);
 }
 
-/** @param {Headers} headers */
+/** @param {Pick<Headers, "get">} headers */
 export function readDigest(headers) {
   return (headers.get("etag") ?? "").replaceAll('"', "");
 }
 
 /**
- * @param {Headers} headers
+ * @param {Pick<Headers, "get">} headers
  * @returns {HttpMetadata}
  */
 export function fromHeaders(headers) {
-  const stored = Object.entries(STORED_HEADERS).filter(([, name]) => headers.has(name));
-  return Object.fromEntries(stored.map(([field, name]) => [field, decodeValue(headers.get(name) ?? "")]));
+  /** @type {Record<string, string>} */
+  const metadata = {};
+  for (const [field, name] of STORED_PAIRS) {
+    const value = headers.get(name);
+    if (value !== null) metadata[field] = decodeValue(value);
+  }
+  return metadata;
 }
 
 /**
@@ -152,7 +179,7 @@ export function fromHeaders(headers) {
  * @returns {Record<string, string>}
  */
 export function toHeaders(metadata) {
-  const given = Object.entries(STORED_HEADERS).filter(([field]) => metadata[field]);
+  const given = STORED_PAIRS.filter(([field]) => metadata[field]);
   return Object.fromEntries(given.map(([field, name]) => [name, encodeValue(String(metadata[field]))]));
 }
 

@@ -49,7 +49,7 @@ export function sendForText(method, path, list, content, convert) {
 }
 
 /** @param {Uint8Array | null} content */
-function isDirect(content) {
+export function isDirect(content) {
   return settings.variables[STATE_URL_VARIABLE] === undefined && (content?.length ?? 0) <= MAX_WHOLE_BYTES;
 }
 
@@ -70,7 +70,10 @@ async function sendAsStream(method, path, list, content) {
  * @returns {[string, string][]}
  */
 export function toPairs(list) {
-  return list.flatMap((name, index) => (index % 2 === 0 ? [[name, list[index + 1]]] : []));
+  /** @type {[string, string][]} */
+  const pairs = [];
+  for (let index = 0; index < list.length; index += 2) pairs.push([list[index], list[index + 1]]);
+  return pairs;
 }
 
 /**

@@ -11,7 +11,7 @@ import { createByteStream } from "../streams/internal.js";
  * @property {() => Promise<Bytes | null>} read
  * @property {(reason?: unknown) => void} cancel
  * @property {string | null} [contentLength] Of all chunks, if it is known.
- * @property {{ coding: string, reader: ChunkReader }} [encoded] A compressed form that the call's client accepts.
+ * @property {{ coding: string, source: Bytes | ChunkReader }} [encoded] A compressed form that the client accepts.
  */
 
 const CHUNK_BYTES = 64 << 10;
@@ -47,6 +47,16 @@ export function readInChunks(bytes) {
   };
 }
 
+/**
+ * Without a copy, so the reader's caller becomes the owner of the bytes.
+ * @param {Bytes} bytes
+ * @returns {ChunkReader}
+ */
+export function readOnce(bytes) {
+  const chunks = [bytes];
+  return { read: async () => chunks.pop() ?? null, cancel() {} };
+}
+
 /** @param {() => ChunkReader} open Called once, when the stream is first read or cancelled. */
 export function streamChunks(open) {
   /** @type {ChunkReader | undefined} */
@@ -69,7 +79,11 @@ export function streamChunks(open) {
  * @param {Uint8Array | string} content
  */
 export function toText(content) {
-  const text = typeof content === "string" ? content.toWellFormed() : host.decodeText(content);
+  return withoutByteOrderMark(typeof content === "string" ? content.toWellFormed() : host.decodeText(content));
+}
+
+/** @param {string} text */
+export function withoutByteOrderMark(text) {
   return text.charCodeAt(0) === 0xfeff ? text.slice(1) : text;
 }
 

@@ -2,7 +2,7 @@
 // read without the stream as long as the program has not read from it.
 
 import { asBytes, readInChunks, streamChunks } from "../blob/bytes.js";
-import { acquireReader, isDisturbed, teeStream } from "../streams/internal.js";
+import { acquireReader, deferStream, isDisturbed, teeStream } from "../streams/internal.js";
 
 /** @typedef {import("../../host-api").Bytes} Bytes */
 /** @typedef {import("../blob/bytes.js").ChunkReader} ChunkReader */
@@ -27,6 +27,11 @@ export class Body {
   #source;
   /** @type {Stream | undefined} */
   #stream;
+  /**
+   * Undefined as long as the program has only passed the stream around.
+   * @type {Stream | undefined}
+   */
+  #activeStream;
   #isTaken = false;
 
   /**
@@ -36,6 +41,7 @@ export class Body {
   constructor(source, stream) {
     this.#source = source;
     this.#stream = stream;
+    this.#activeStream = stream;
   }
 
   /**
@@ -49,11 +55,11 @@ export class Body {
   }
 
   get isUsed() {
-    return this.#isTaken || (this.#stream !== undefined && isDisturbed(this.#stream));
+    return this.#isTaken || (this.#activeStream !== undefined && isDisturbed(this.#activeStream));
   }
 
   get isUnusable() {
-    return this.isUsed || this.#stream?.locked === true;
+    return this.isUsed || this.#activeStream?.locked === true;
   }
 
   /** The whole content, if it is in memory. Valid while the body is usable. */
@@ -63,11 +69,16 @@ export class Body {
 
   get stream() {
     if (!this.#stream) {
-      this.#stream = streamChunks(() => toReader(this.#source ?? ""));
+      this.#stream = deferStream(() => this.#activateStream());
       Object.defineProperty(this.#stream, OWNER, { value: this });
-      if (this.#isTaken) retire(this.#stream);
     }
     return this.#stream;
+  }
+
+  #activateStream() {
+    this.#activeStream = streamChunks(() => toReader(this.#source ?? ""));
+    if (this.#isTaken) retire(this.#activeStream);
+    return this.#activeStream;
   }
 
   /**
@@ -79,7 +90,7 @@ export class Body {
     this.#isTaken = true;
     if (source === undefined) return readStream(this.stream);
     this.#source = undefined;
-    if (this.#stream) retire(this.#stream);
+    if (this.#activeStream) retire(this.#activeStream);
     return source;
   }
 

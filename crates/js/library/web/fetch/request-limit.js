@@ -12,6 +12,9 @@ const MAX_HANDLES_WITHOUT_UPLOAD = 780;
 /** If requests in progress hold fewer handles and idle bodies all others, waiting could be a deadlock. */
 const MIN_ACTIVE_HANDLES = 30;
 
+/** Bodies that are opened late have handles beyond the limit, because the uploads within it may be waiting for them. */
+const SPARE_REQUESTS = 16;
+
 /** What a request holds at most, without a body and with one. */
 export const REQUEST_HANDLES = 3;
 export const UPLOAD_HANDLES = 6;
@@ -27,6 +30,13 @@ class RequestLimit {
    */
   #idle;
   #idleHandles = 0;
+  #spareRequests = SPARE_REQUESTS;
+
+  /** Whether a later request may skip `acquire`. */
+  reserveSpare() {
+    this.#spareRequests -= 1;
+    return this.#spareRequests >= 0;
+  }
 
   /**
    * @param {number} count
@@ -57,6 +67,7 @@ class RequestLimit {
    * @param {number} handles
    */
   addIdle(body, handles) {
+    if (handles === 0) return;
     this.removeIdle(body);
     this.#idle ??= new Map();
     this.#idle.set(body, handles);

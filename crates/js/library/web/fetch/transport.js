@@ -19,6 +19,7 @@ import { REQUEST_HANDLES, requestLimit, UPLOAD_HANDLES } from "./request-limit.j
  * @property {HeaderList} list
  * @property {import("./body.js").Content | ChunkReader | null} source
  * @property {import("./request.js").Signal | undefined} signal
+ * @property {boolean} [usesSpare] Whether `reserveSpare` has reserved its handles.
  */
 
 /** @typedef {{ status: number, list: HeaderList, reader: ChunkReader }} IncomingResponse */
@@ -45,6 +46,8 @@ export async function transmit(request) {
     signal?.throwIfAborted();
   }
 
+  if (request.usesSpare) return await send(request, 0, () => {});
+
   const limit = requestLimit();
   let handles = source === null ? REQUEST_HANDLES : UPLOAD_HANDLES;
   const release = () => {
@@ -54,7 +57,7 @@ export async function transmit(request) {
   const turn = limit.acquire(handles);
   try {
     if (turn) await waitUnlessAborted(turn, signal);
-    return await send({ ...request, source }, release);
+    return await send({ ...request, source }, handles, release);
   } catch (error) {
     if (turn) turn.then(release);
     else release();
@@ -76,10 +79,11 @@ async function waitUnlessAborted(turn, signal) {
 
 /**
  * @param {OutgoingRequest} request
+ * @param {number} handles
  * @param {() => void} release Called when the response's body has ended.
  * @returns {Promise<IncomingResponse>}
  */
-function send(request, release) {
+function send(request, handles, release) {
   return new Promise((resolve, reject) => {
     const { method, url, signal } = request;
     const source = typeof request.source === "string" ? asBytes(request.source) : request.source;
@@ -104,7 +108,7 @@ function send(request, release) {
         unsubscribe?.();
         return abort(networkError(url, error));
       }
-      download = openDownload(head[2], head[1], upload ? UPLOAD_HANDLES : REQUEST_HANDLES, () => {
+      download = openDownload(head[2], head[1], handles, () => {
         unsubscribe?.();
         release();
       });

@@ -51,6 +51,14 @@ export function createByteStream(underlying) {
 }
 
 /**
+ * A stream that shares its state with the one that `create` returns. That is called when the state is first needed.
+ * @param {() => ReadableStream} create
+ */
+export function deferStream(create) {
+  return wrapReadable(() => readables.get(create()));
+}
+
+/**
  * @param {ReadableStream} stream
  * @param {boolean} clonesChunks Whether the second branch gets structured clones.
  * @returns {ReadableStream[]}

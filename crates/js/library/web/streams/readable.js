@@ -102,7 +102,7 @@ Object.defineProperty(ReadableStream.prototype, Symbol.asyncIterator, {
 });
 
 /**
- * @param {import("./readable-state.js").Readable} stream
+ * @param {import("./readable-state.js").Readable | (() => import("./readable-state.js").Readable)} stream
  * @returns {ReadableStream}
  */
 export function wrapReadable(stream) {
