@@ -2,7 +2,9 @@
 
 import csv
 import re
+import signal
 import subprocess
+import time
 from dataclasses import dataclass
 
 Figures = dict[str, float]
@@ -46,6 +48,19 @@ def wrk(url: str, connections: int, seconds: int, *flags: str) -> float:
     answered = sum(map(int, re.findall(r"(\d+) requests in", output)))
     failed = sum(map(int, re.findall(r"Non-2xx or 3xx responses: (\d+)", output)))
     return (answered - failed) / seconds
+
+
+def count_successes(url: str, connections: int, seconds: float, *flags: str) -> int:
+    """Requests within a time that may be shorter than the second of `wrk`. They must all succeed."""
+    command = ["wrk", "-t1", f"-c{connections}", "-d1h", "--timeout", "10s", *flags, url]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        time.sleep(seconds)
+        process.send_signal(signal.SIGINT)
+        output = process.communicate()[0]
+    answered = sum(map(int, re.findall(r"(\d+) requests in", output)))
+    if answered == 0 or "Non-2xx" in output or "Socket errors" in output:
+        raise RuntimeError(f"requests have failed: {output}")
+    return answered
 
 
 def enqueue(url: str, count: int, *flags: str) -> None:

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from bindings import bindings
 from call_costs import memory_calls, program_hop
 from cluster import LOAD_CORE
 from components import impatient, outgoing, probes
@@ -25,7 +26,7 @@ CASES: dict[str, Callable[[Path], Figures]] = {
     for case in [
         *(from_zero, resume, broken_node, probes, backlog, keyed, impatient, outgoing),
         *(load_component, load_script, load_server, load_handler, floods, program_hop, memory_calls),
-        *(js_hello, js_no_scan, js_first_call, js_density),
+        *(js_hello, js_no_scan, js_first_call, js_density, bindings),
         *(new_worker, idle_nodes, many_idle_nodes),
         *(sql_overload, sql_cost),
         site_change,
