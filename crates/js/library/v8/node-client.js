@@ -19,6 +19,9 @@ import { Deno, nodePort } from "./deno.js";
 /** Well below what the node accepts, or idle connections would keep new ones waiting. */
 export const MAX_IDLE_CONNECTIONS = 64;
 
+/** The node closes connections beyond its limit, which `fetch` shares. Further requests wait. */
+const MAX_RUNNING = 192;
+
 /** Well below the time after which the node closes a connection. A frozen process would notice that too late. */
 const MAX_IDLE_MS = 60_000;
 
@@ -40,6 +43,11 @@ const { now } = Date;
  * @type {Connection[]}
  */
 const idle = [];
+
+/** @type {((turn: undefined) => void)[]} */
+const waiting = [];
+/** Includes those that wait. */
+let running = 0;
 
 class Connection {
   #socket;
@@ -167,12 +175,19 @@ class Connection {
  */
 export async function sendToNode(method, url, list, body) {
   const request = encodeRequest(method, url, list, body);
-  const connection = takeIdle() ?? (await openConnection());
+  running += 1;
+  if (running > MAX_RUNNING) await new Promise((start) => waiting.push(start));
+  /** @type {Connection | undefined} */
+  let connection;
   try {
+    connection = takeIdle() ?? (await openConnection());
     return await connection.exchange(request, method === "HEAD");
   } catch (error) {
-    connection.close();
+    connection?.close();
     throw error;
+  } finally {
+    running -= 1;
+    waiting.shift()?.(undefined);
   }
 }
 

@@ -13,6 +13,7 @@ use crate::fixture::{JsFixture, on_both_engines};
 on_both_engines! {
     the_error_of_a_request_has_the_line_that_made_it,
     an_unanswered_request_delays_neither_a_timer_nor_another_request,
+    more_requests_than_the_node_takes_at_once_wait_for_their_turn,
 }
 
 /// Has no keys, and answers nothing but reads of them.
@@ -89,6 +90,15 @@ async fn an_unanswered_request_delays_neither_a_timer_nor_another_request(engine
           return Response.json(results);
         }";
     assert_eq!(stalled_fixture().using(engine).deploy(source).await.text("/").await, r#"["late",null,null]"#);
+}
+
+async fn more_requests_than_the_node_takes_at_once_wait_for_their_turn(engine: ScriptEngine) {
+    let source = "
+        export default async (request, { VOTES }) => {
+          const values = await Promise.all(Array.from({ length: 1000 }, () => VOTES.get('total')));
+          return Response.json([values.length, ...new Set(values)]);
+        }";
+    assert_eq!(stalled_fixture().using(engine).deploy(source).await.text("/").await, "[1000,null]");
 }
 
 #[tokio::test]
