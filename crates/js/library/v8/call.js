@@ -11,6 +11,9 @@ const LOG_SEPARATOR = "\x1e";
 /** How long an unread body stays open if it is not known whether the call's response is still being sent. */
 const UNWATCHED_BODY_MS = 30_000;
 
+/** The node holds a body only for a while after the call's deadline. So one that is left this long is opened. */
+const UNOPENED_BODY_MS = 1_000;
+
 const calls = new AsyncLocalStorage();
 
 /**
@@ -58,6 +61,8 @@ export class Call {
   #received;
   /** @type {import("../runtime/env/download.js").HeldBody[] | undefined} */
   #unopened;
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #openingTimer;
   #hasReturned = false;
   #pendingTasks = 0;
   #isWatched = false;
@@ -95,7 +100,7 @@ export class Call {
     this.#pendingTasks += 1;
     const finish = () => {
       this.#pendingTasks -= 1;
-      if (this.#pendingTasks > 0 || !this.#received?.length) return;
+      if (this.#pendingTasks > 0 || !(this.#received?.length || this.#unopened?.length)) return;
       setTimeout(() => this.#closeUnread(), this.#isWatched ? 0 : UNWATCHED_BODY_MS);
     };
     work.then(finish, finish);
@@ -123,14 +128,26 @@ export class Call {
     return true;
   }
 
-  /** The bodies that the node still holds become ordinary ones, which last as long as the call's work. */
+  /** The bodies that the node still holds for the call last as long as its work. */
   endHandler() {
-    if (this.#unopened) for (const body of this.#unopened.splice(0)) body.open(true);
+    this.#unopened = this.#unopened?.filter((body) => body.isUnopened);
+    if (this.#unopened?.length) {
+      this.extend(Promise.resolve());
+      this.#openingTimer = setTimeout(() => this.#openRest(), UNOPENED_BODY_MS);
+    }
     this.#hasReturned = true;
+  }
+
+  #openRest() {
+    for (const body of this.#unopened?.splice(0) ?? []) body.open(true);
   }
 
   #closeUnread() {
     if (this.#pendingTasks > 0) return;
+    clearTimeout(this.#openingTimer);
+    for (const body of this.#unopened?.splice(0) ?? []) {
+      if (body.isUnopened) body.cancel(new TypeError("cannot read the body: its call has ended"));
+    }
     for (const response of this.#received?.splice(0) ?? []) {
       if (!response.bodyUsed && response.body?.locked === false) response.body.cancel().catch(() => {});
     }

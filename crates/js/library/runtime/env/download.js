@@ -40,6 +40,10 @@ export class HeldBody {
     this.contentLength = length;
   }
 
+  get isUnopened() {
+    return this.#id !== undefined;
+  }
+
   /** For the header of a response, whose body this then becomes. */
   takeId() {
     const id = this.#id;
