@@ -95,7 +95,8 @@ impl EntryPoint {
         self.words = match line {
             CommandLine::Run(words) => words.iter().map(OsString::from).collect(),
             CommandLine::BeforeRelease(text) if has_shell => {
-                ["/bin/sh", "-c", &with_exec(text)].map(OsString::from).into()
+                // A line that fails must not be hidden by the next one.
+                ["/bin/sh", "-ec", &with_exec(text)].map(OsString::from).into()
             }
             CommandLine::BeforeRelease(text) if text.trim().contains(SHELL_SIGNS) => {
                 let why = "the image has no /bin/sh, so the command can be only a program and plain arguments";
@@ -182,9 +183,11 @@ impl EntryPoint {
 
 /// Lets a simple command replace the shell, so that it gets SIGTERM itself.
 fn with_exec(command: &str) -> String {
+    const SHELL_WORDS: [&str; 9] = ["!", ".", ":", "cd", "command", "eval", "exec", "exit", "export"];
     let command = command.trim().replace("\r\n", "\n");
     let first = command.split_whitespace().next().unwrap_or_default();
-    let is_simple = !command.contains([';', '&', '|', '(', '\n']) && !first.contains('=') && first != "exec";
+    let is_simple =
+        !command.contains([';', '&', '|', '(', '\n']) && !first.contains('=') && !SHELL_WORDS.contains(&first);
     if is_simple { format!("exec {command}") } else { command }
 }
 
@@ -195,7 +198,7 @@ mod tests {
     #[test]
     fn only_a_simple_command_replaces_its_shell() {
         assert_eq!(with_exec(" gunicorn app:app --bind=:$PORT\r\n"), "exec gunicorn app:app --bind=:$PORT");
-        for command in ["cd src && ./serve", "DEBUG=1 ./serve", "exec ./serve", "./migrate\n./serve"] {
+        for command in ["cd src && ./serve", "DEBUG=1 ./serve", "exec ./serve", ". ./serve.sh", "./migrate\n./serve"] {
             assert_eq!(with_exec(command), command);
         }
     }
