@@ -92,8 +92,9 @@ impl From<tonic::Status> for CliError {
                 "this cluster runs with --insecure and uses no tokens: remove --token and ONRUSH_TOKEN".to_owned()
             }
             message if message.contains("error reading a body") => {
-                let why = "the connection broke off during the response; a change may have taken effect";
-                return Self::new(Code::OutcomeUnknown, format!("{why} ({})", innermost_source(&status)));
+                let why = "the connection broke off during the response; a change may have taken effect, and a command \
+                           may have done a part of its work";
+                return Self::new(Code::OutcomeUnknown, why);
             }
             _ if is_foreign_response(&status) => {
                 "the response is not from the API of a cluster with --insecure. If the cluster is private, add its \

@@ -298,7 +298,7 @@ impl Api {
         let databases = self.define_for_trials(&preview.before, &plan)?;
         let ran = Box::pin(self.run_before_release(&commands, &databases, &progress)).await;
         ran.map_err(|error| add_applied(error, &applied))?;
-        code.confirm().await.map_err(|error| add_applied(error, &applied))?;
+        code.confirm().await.map_err(|error| add_applied(commands.add_finished(error), &applied))?;
 
         // Ctrl-C, or a cancelled CI job, must not go live.
         if progress.is_abandoned() {
@@ -306,8 +306,8 @@ impl Api {
         }
         progress.report("committing", "");
         let committed = self.commit(request, Command::ApplyRelease(Box::new(plan.clone()))).await;
+        let (revision, _) = committed.map_err(|error| add_applied(commands.add_finished(error), &applied))?;
         drop(commands);
-        let (revision, _) = committed.map_err(|error| add_applied(error, &applied))?;
         warn_of_effects(&preview.before, &preview.after, &plan, &progress);
         progress.report("preparing", "on all nodes; the previous versions serve until then");
         let mut released = Released { revision, ..preview.into_released(&plan) };

@@ -159,11 +159,12 @@ impl Api {
                 commands = Box::pin(self.reserve_commands(&catalog, vec![deploy.clone()], &progress)).await?;
                 Box::pin(self.run_before_release(&commands, &[], &progress)).await?;
             }
-            code.confirm().await?;
+            code.confirm().await.map_err(|error| commands.add_finished(error))?;
         }
         progress.report("committing", "");
         let command = Command::PutFunction { name: deploy.name.clone(), spec: deploy.spec, expected: deploy.expected };
-        let (revision, outcome) = self.commit(deploy.request, command).await?;
+        let committed = self.commit(deploy.request, command).await;
+        let (revision, outcome) = committed.map_err(|error| commands.add_finished(error))?;
         drop(commands);
         let Outcome::FunctionPut { changed, .. } = outcome else {
             let why = format!("request id {} was used for another change already", deploy.request);

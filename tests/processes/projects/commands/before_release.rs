@@ -57,6 +57,7 @@ async fn it_runs_once_for_each_new_version_and_a_failure_keeps_the_last_one() {
     let failed = up(&cluster, "two", "python3 migrate.py; printf broken >&2; exit 4", &[]).await;
     assert_failed(&failed, "before-release failed: exit code 4; it wrote:");
     assert_failed(&failed, "  broken\n");
+    assert_failed(&up(&cluster, "two", "false; python3 migrate.py", &[]).await, "exit code 1");
     assert_state(&cluster, "one", "2").await;
 
     up(&cluster, "two", migrate, &[]).await.success();
@@ -118,6 +119,8 @@ async fn a_release_whose_other_code_was_lost_during_the_command_is_not_committed
     let mut files = shards.flat_map(|shard| fs::read_dir(shard.path())).flatten().flatten().map(|file| file.path());
     fs::remove_file(files.find(|path| fs::read(path).unwrap().ends_with(b"onrush-assets-1\n")).unwrap()).unwrap();
     cluster.onrush(0, &["kv", "delete", "hold", "--store", "state"]).await.success();
-    assert_failed(&finish(release).await, "no reachable node has artifact");
+    let failed = finish(release).await;
+    assert_failed(&failed, "no reachable node has artifact");
+    assert_failed(&failed, "app.default: before-release has run, and its changes stay");
     assert_eq!(cluster.call(0, "/function/site/").await.unwrap().0, 404);
 }

@@ -35,6 +35,20 @@ pub(in crate::operations) struct PendingCommands {
     _slot: Option<CommandSlot>,
 }
 
+impl PendingCommands {
+    /// For an error after all commands have run.
+    pub(in crate::operations) fn add_finished(&self, error: ApiError) -> ApiError {
+        add_finished(error, &self.versions)
+    }
+}
+
+fn add_finished(mut error: ApiError, finished: &[(DeployRequest, CommandLease)]) -> ApiError {
+    for (deploy, _) in finished {
+        error.message += &format!("\n{}: before-release has run, and its changes stay", deploy.name);
+    }
+    error
+}
+
 /// Whether a version has a command, and is not live already.
 pub(in crate::operations) fn needs_before_release(catalog: &Catalog, deploy: &DeployRequest) -> bool {
     deploy.spec.process.before_release.is_some()
@@ -87,19 +101,19 @@ impl Api {
         databases: &[Arc<Database>],
         progress: &Progress,
     ) -> Result<(), ApiError> {
-        for (deploy, lease) in &pending.versions {
+        for (finished, (deploy, lease)) in pending.versions.iter().enumerate() {
             let FunctionName { namespace, name } = &deploy.name;
             let progress = progress.of_function(&deploy.name);
             let change = AuditedChange::new("before-release", format_args!("{namespace}/{name}"), Some(deploy.request));
-            self.confirm_author().await?;
-            self.record_part(change, Box::pin(self.run_one(deploy, lease, databases, &progress))).await?;
+            let add_earlier = |error| add_finished(error, &pending.versions[..finished]);
+            self.confirm_author().await.map_err(add_earlier)?;
+            let run = Box::pin(self.run_one(deploy, lease, databases, &progress));
+            self.record_part(change, run).await.map_err(add_earlier)?;
         }
         for (deploy, _) in &pending.versions {
             let prepared = self.prepare(deploy, &progress.of_function(&deploy.name)).await;
-            prepared.map_err(|error| {
-                let why = format!("{}: {error}\nbefore-release has run, and its changes stay", deploy.name);
-                ApiError::new(error.code, why)
-            })?;
+            let name_function = |error: ApiError| ApiError::new(error.code, format!("{}: {error}", deploy.name));
+            prepared.map_err(|error| pending.add_finished(name_function(error)))?;
         }
         Ok(())
     }
