@@ -97,6 +97,7 @@ impl NodeContext {
         Arc::new(LocalControl {
             consensus: Arc::clone(consensus),
             worker: Arc::clone(worker),
+            api: std::sync::OnceLock::new(),
             groups: Arc::clone(&data.group_host),
             queue: Arc::clone(&data.calls),
             channels: Arc::clone(&data.channels),

@@ -1,9 +1,12 @@
 //! Operations that this node performs on itself, for operators and for other nodes.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
 
 use async_trait::async_trait;
-use onrush_api::AuditLog;
+use onrush_api::{Api, AuditLog};
 use onrush_async_calls::CallQueue;
 use onrush_catalog::{AuditQuery, AuditStream, Catalog, LogLineStream, LogQuery, VersionName};
 use onrush_catalog_raft::Consensus;
@@ -32,6 +35,8 @@ use crate::{
 pub(crate) struct LocalControl {
     pub(crate) consensus: Arc<Consensus>,
     pub(crate) worker: Arc<Worker>,
+    /// Set once it is built, for which it needs this.
+    pub(crate) api: OnceLock<Weak<Api>>,
     pub(crate) groups: Arc<GroupHost>,
     pub(crate) queue: Arc<CallQueue>,
     pub(crate) channels: Arc<Channels>,
@@ -132,10 +137,11 @@ impl LocalNode for LocalControl {
         replicas.push(self.consensus.report());
         // One call may be in several of these counts.
         let running_calls = self.worker.in_flight().max(self.queue.attempts_in_flight());
+        let commands = self.api.get().and_then(Weak::upgrade).map_or(0, |api| api.count_commands());
         MemberReport {
             replicas,
             is_draining: self.health.is_in(&Phase::Draining) || self.health.is_in(&Phase::Stopping),
-            running_calls: running_calls.max(self.databases.count_unfinished()) as u64,
+            running_calls: (running_calls.max(self.databases.count_unfinished()) + commands) as u64,
             clock_offset_ms: self.cluster_clock.deviation_ms(),
             stalls: self.watchdog.stalls(),
         }

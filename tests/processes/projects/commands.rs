@@ -169,6 +169,19 @@ async fn commands_take_turns_and_leave_no_process_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_drain_waits_for_the_commands_of_its_node() {
+    let Some(cluster) = start(1, "").await else { return };
+    deploy_server(&cluster, &[]).await.success();
+    let mut command = spawn(&cluster, 0, &["run", "app", "--", "sh", "-c", "echo started; cat"]);
+    read_until(&mut command.stdout, "started").await;
+
+    let drain = ["node", "drain", &cluster.members[0].name];
+    assert_failed(&cluster.onrush(0, &[&drain[..], &["--timeout", "1ms"]].concat()).await, "finishing 1 calls");
+    finish(command).await.success();
+    cluster.onrush(0, &drain).await.success();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_command_cannot_lose_files_in_silence() {
     let Some(cluster) = start(1, "").await else { return };
     let migrate =

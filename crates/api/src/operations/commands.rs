@@ -32,6 +32,11 @@ pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_hours(1);
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 impl Api {
+    /// The commands that a stop of this node would break off: those that run here, or whose clients are connected here.
+    pub fn count_commands(&self) -> usize {
+        self.running_commands.count().max(self.admitted_commands.count())
+    }
+
     /// Refuses a caller who could not read the function's secrets by deploying it.
     pub(crate) fn allow_command(&self, name: &FunctionName) -> Result<(), ApiError> {
         audit::about(AuditedChange::new("run", format_args!("{}/{}", name.namespace, name.name), None));

@@ -32,6 +32,10 @@ impl Default for CommandSlots {
 }
 
 impl CommandSlots {
+    pub(super) fn count(&self) -> usize {
+        MAX_COMMANDS - self.of_node.available_permits()
+    }
+
     pub(crate) fn acquire(&self, namespace: &Label) -> Result<CommandSlot, ApiError> {
         let mut namespaces = self.of_namespaces.lock().unwrap_or_else(PoisonError::into_inner);
         namespaces.retain(|_, permits| permits.available_permits() < MAX_COMMANDS_PER_NAMESPACE);
