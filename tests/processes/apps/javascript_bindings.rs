@@ -43,7 +43,7 @@ async fn use_bindings(cluster: &Cluster, engine: &str) {
     for suite in ["keys", "objects", "calls", "files"] {
         assert!(fetch_text(cluster, &format!("/function/web/{suite}")).await.ends_with(" 0 failed"));
     }
-    a_file_that_is_passed_on_stays_compressed(cluster).await;
+    a_file_that_is_passed_on_stays_compressed_if_the_client_accepts_it(cluster).await;
     a_large_body_is_passed_on(cluster).await;
     other_clients_read_what_it_stored(cluster).await;
     wait_until_outlasts_the_response(cluster).await;
@@ -56,12 +56,18 @@ fn large_text() -> String {
     (0..30_000_u64).map(|line| line.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_string() + "\n").collect()
 }
 
-async fn a_file_that_is_passed_on_stays_compressed(cluster: &Cluster) {
+async fn a_file_that_is_passed_on_stays_compressed_if_the_client_accepts_it(cluster: &Cluster) {
     for path in ["page", "pass/file"] {
         let url = format!("{}/function/web/{path}", cluster.members[0].gateway());
         let response = cluster.http.get(url).header("accept-encoding", "zstd, gzip").send().await.unwrap();
         assert_eq!(response.headers()["content-encoding"], "gzip");
         assert!(response.bytes().await.unwrap().starts_with(b"\x1f\x8b"));
+    }
+    let url = format!("{}/function/web/pass/compressed", cluster.members[0].gateway());
+    for (accepted, is_plain) in [("identity", true), ("*, br;q=0, gzip; q=0.0", true), ("BR, gzip;q=0.5", false)] {
+        let response = cluster.http.get(&url).header("accept-encoding", accepted).send().await.unwrap();
+        assert_eq!(response.headers().get("content-encoding").is_none(), is_plain, "{accepted}");
+        assert_eq!(response.bytes().await.unwrap() == large_text(), is_plain, "{accepted}");
     }
 }
 

@@ -8,6 +8,7 @@
  */
 export async function passOn(name, request, env, ctx) {
   if (name === "file") return env.ASSETS.fetch("/large.txt", request);
+  if (name === "compressed") return env.ASSETS.fetch("/large.txt", { headers: { "accept-encoding": "br, gzip" } });
   if (name === "clone") return (await env.ASSETS.fetch("/large.txt")).clone();
 
   const read = async () => /** @type {R2ObjectBody} */ (await env.MY_DATA_BUCKET.get("passed"));

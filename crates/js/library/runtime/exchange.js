@@ -7,7 +7,7 @@ import { getHeader, setDefaultHeader, setHeader } from "../web/fetch/header-list
 import { HostReader, writeBody } from "../web/fetch/host-body.js";
 import { FROM_STATE, Request } from "../web/fetch/request.js";
 import { stateOf } from "../web/fetch/response.js";
-import { HELD_HEADER, HeldBody } from "./env/download.js";
+import { acceptsCoding, HELD_HEADER, HeldBody } from "./env/download.js";
 import { currentRequest, noteStatus } from "./request-line.js";
 
 export { isResponse } from "../web/fetch/response.js";
@@ -65,7 +65,11 @@ export function recordStatus(status) {
  */
 function sendStream(status, list, source, method) {
   let reader = source;
-  if (source.encoded && (getHeader(list, "content-encoding") ?? getHeader(list, "content-length")) === null) {
+  if (
+    source.encoded &&
+    (getHeader(list, "content-encoding") ?? getHeader(list, "content-length")) === null &&
+    acceptsCoding(getHeader(host.requestHeaders(), "accept-encoding"), source.encoded.coding)
+  ) {
     list.push("content-encoding", source.encoded.coding);
     const encoded = source.encoded.source;
     if (isContent(encoded)) return void sendContent(status, list, encoded, method);

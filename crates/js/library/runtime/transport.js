@@ -67,7 +67,7 @@ export function toResponse({ status, list, source }, isReadWhole) {
 }
 
 /**
- * The program reads the file decoded. If it only passes the body on, its client gets the compressed file.
+ * The program reads the file decoded. If it only passes the body on, a client that can decode it gets it compressed.
  * @param {Download} file
  * @param {boolean} hasBody
  * @returns {unknown}

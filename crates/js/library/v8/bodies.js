@@ -1,7 +1,7 @@
 // The streams of the library's own responses. If a script returns one unread, its source takes its place, because Deno
 // sends a stream of JavaScript slowly.
 
-import { HELD_HEADER, HeldBody, MAX_WHOLE_BYTES } from "../runtime/env/download.js";
+import { acceptsCoding, HELD_HEADER, HeldBody, MAX_WHOLE_BYTES } from "../runtime/env/download.js";
 import { readOnce, streamChunks } from "../web/blob/bytes.js";
 import { currentCall } from "./call.js";
 import { DECLARED_LENGTH, ReadableStream, Response } from "./web.js";
@@ -105,18 +105,20 @@ function lengthOf(source) {
 }
 
 /**
- * The response for a client: a file that was not read is compressed again, and a stream has its declared length.
+ * The response for a client: a file that was not read is compressed again if the client accepts that, and a stream has
+ * its declared length.
  * @param {globalThis.Response} response
- * @param {string} method
+ * @param {globalThis.Request} request
  */
-export function restoreBody(response, method) {
+export function restoreBody(response, request) {
   const { body, headers } = response;
   if (body === null || body.locked) return response;
   const declared = headers.get("content-length");
   const origin = origins.get(body);
-  if (origin && fits(origin, declared, headers)) {
+  const isAccepted = !origin?.coding || acceptsCoding(request.headers.get("accept-encoding"), origin.coding);
+  if (origin && isAccepted && fits(origin, declared, headers)) {
     body.getReader();
-    const restored = respondWith(origin.source, response, method);
+    const restored = respondWith(origin.source, response, request.method);
     if (origin.coding) restored.headers.set("content-encoding", origin.coding);
     return restored;
   }

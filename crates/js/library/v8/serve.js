@@ -54,8 +54,8 @@ function dispatch(call, request) {
     if (!handlers.fetch) return refuse(NO_FETCH);
 
     const result = handlers.fetch(settings.isWorker ? toWorkerRequest(request, call) : request, env, call.context);
-    if (result instanceof Response) return checkResponse(result, call);
-    return Promise.resolve(result).then((response) => checkResponse(response, call), fail);
+    if (result instanceof Response) return checkResponse(result, call, request);
+    return Promise.resolve(result).then((response) => checkResponse(response, call, request), fail);
   } catch (error) {
     return fail(error);
   }
@@ -88,13 +88,14 @@ async function respondAfter(work, call) {
 /**
  * @param {unknown} response
  * @param {Call} call
+ * @param {globalThis.Request} request
  */
-function checkResponse(response, call) {
+function checkResponse(response, call, request) {
   if (!(response instanceof Response)) return refuse(describeWrongResult(response));
   if (response.status === 0) return refuse("the handler returned Response.error(); expected a response with a status");
   if (response.bodyUsed) return refuse("the body of the handler's response has already been read; return a clone()");
   recordStatus(call, response.status);
-  const restored = call.ownStreams > 0 ? restoreBody(response, call.method) : response;
+  const restored = call.ownStreams > 0 ? restoreBody(response, request) : response;
   call.endHandler();
   return restored;
 }

@@ -112,6 +112,18 @@ export async function download(method, path, list) {
 }
 
 /**
+ * Whether a client can decode a file that the script has requested with other headers.
+ * @param {string | null} accepted The client's `accept-encoding`.
+ * @param {string} coding
+ */
+export function acceptsCoding(accepted, coding) {
+  const entries = (accepted ?? "").toLowerCase().split(",");
+  const find = (/** @type {string} */ name) => entries.find((entry) => entry.split(";")[0].trim() === name);
+  const entry = find(coding) ?? find("*");
+  return entry !== undefined && Number(entry.split("=")[1] ?? 1) > 0;
+}
+
+/**
  * Releases a body that is not needed, and returns null.
  * @param {Download} response
  * @param {unknown} [reason]
