@@ -18,7 +18,6 @@ use std::{
     },
     path::{Component, Path, PathBuf},
     sync::Arc,
-    time::SystemTime,
 };
 
 use onrush_runtime::PrepareError;
@@ -86,8 +85,8 @@ pub(crate) struct UnpackedPackage {
     bytes: u64,
     /// How many folders it has, if it is a single zip.
     folders: u64,
-    /// No file has a later time.
-    unpacked_at: SystemTime,
+    /// From right after the unpacking, if it is a single zip.
+    metadata_hash: u64,
     /// What it was joined from, which is kept for the next version.
     parts: Vec<Arc<Self>>,
 }
@@ -100,7 +99,7 @@ impl UnpackedPackage {
             has_java: false,
             bytes: 0,
             folders: 0,
-            unpacked_at: SystemTime::now(),
+            metadata_hash: 0,
             parts: Vec::new(),
         }
     }
@@ -237,13 +236,14 @@ impl<'c> PackageArchive<'c> {
         let links = links.create(root.path(), self.access).map_err(cannot_unpack)?;
         let linked_files = links.iter().filter(|path| root.path().join(path).is_file());
         extensions.extend(linked_files.filter_map(|path| extension_name(path)));
+        let metadata_hash = parts::hash_metadata(root.path()).map_err(cannot_unpack)?;
         Ok(UnpackedPackage {
             folder: Some(root),
             extensions,
             has_java,
             bytes: written,
             folders,
-            unpacked_at: SystemTime::now(),
+            metadata_hash,
             parts: Vec::new(),
         })
     }

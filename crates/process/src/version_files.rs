@@ -166,7 +166,7 @@ impl UnpackFolder {
         let may_write = process.http || process.container || has_scratch;
         let is_writable = may_write && confinement.has_sandbox();
         let access = if is_writable { PackageAccess::Writable { owner } } else { PackageAccess::ReadOnly };
-        let package = (!artifact.spec.is_image()).then(|| self.unpack_package(artifact, access, confinement));
+        let package = (!artifact.spec.is_image()).then(|| self.unpack_package(artifact, access));
         let package = package.transpose()?;
         let writable = package.as_ref().filter(|_| may_write).map(|package| match &process.scratch {
             Some(paths) => scratch::find_writable(paths, package.root(), process.image.is_some()),
@@ -194,13 +194,8 @@ impl UnpackFolder {
         if matches!(access, PackageAccess::ReadOnly) { &self.packages } else { &self.writable_packages }
     }
 
-    /// Of a package in parts, it unpacks only those that no other version has.
-    fn unpack_package(
-        &self,
-        artifact: &Artifact,
-        access: PackageAccess,
-        confinement: &Confinement,
-    ) -> Result<Arc<UnpackedPackage>, PrepareError> {
+    /// Of a package in parts, it unpacks only those that no other version has, or whose files have changed.
+    fn unpack_package(&self, artifact: &Artifact, access: PackageAccess) -> Result<Arc<UnpackedPackage>, PrepareError> {
         let process = &artifact.spec.process;
         let needs_bootstrap = process.command.is_none() && process.handler.is_none();
         let Some(parts) = artifact.list_parts()? else {
@@ -209,9 +204,7 @@ impl UnpackFolder {
 
         let caches = self.caches(access);
         let parts = parts.iter().map(|part| {
-            if !confinement.has_sandbox() {
-                caches.zips.discard_if(part.digest, UnpackedPackage::is_modified);
-            }
+            caches.zips.discard_if(part.digest, UnpackedPackage::is_modified);
             self.unpack_zip(part.digest, &part.path, false, access)
         });
         let join = PackageJoin { config: &self.config, access, needs_bootstrap, parent: &self.path };

@@ -70,9 +70,14 @@ async fn only_the_changed_parts_of_a_package_are_sent() {
     assert_eq!(deploy(&cluster, 0, "laptop").await, 0.0);
     assert_eq!(deploy(&cluster, 1, "pipeline").await, 0.0);
 
+    // A part that has lost a file is unpacked again.
+    let folders = cluster.members.iter().flat_map(|member| fs::read_dir(member.dir().join("programs")).unwrap());
+    let removed = folders.flat_map(|folder| fs::remove_file(folder.unwrap().path().join("node_modules/m7/index.js")));
+    assert!(removed.count() >= 2);
     fs::write(project.join("server.py"), format!("EDITED = 1\n{SERVER}")).unwrap();
     assert!((0.1..10.0).contains(&deploy(&cluster, 2, "laptop").await));
     assert_eq!(evaluate(&cluster, "result = EDITED").await, "1");
+    assert_eq!(evaluate(&cluster, READ_MODULE).await, "first");
 
     edit_module(&project, "later");
     assert!((50.0..700.0).contains(&deploy(&cluster, 0, "laptop").await));

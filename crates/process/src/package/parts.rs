@@ -2,11 +2,12 @@
 //! and a new version costs no copy of what has not changed.
 
 use std::{
-    fs, io,
+    fs,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
-    time::SystemTime,
 };
 
 use onrush_runtime::PrepareError;
@@ -130,21 +131,22 @@ impl JoinedTree {
 }
 
 impl UnpackedPackage {
-    /// Whether a file was written after the unpacking, as a program without a sandbox can do. Blocks.
+    /// Whether a file of a zip was written, added or deleted after the unpacking. Blocks.
     pub(crate) fn is_modified(&self) -> bool {
-        has_newer_file(self.root(), self.unpacked_at).unwrap_or(true)
+        hash_metadata(self.root()).ok() != Some(self.metadata_hash)
     }
 }
 
-fn has_newer_file(folder: &Path, time: SystemTime) -> io::Result<bool> {
+/// Covers the names, sizes and times of all that is below a folder, in any order. It reads no file.
+pub(super) fn hash_metadata(folder: &Path) -> io::Result<u64> {
+    let mut sum = 0_u64;
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        let is_newer =
-            if metadata.is_dir() { has_newer_file(&entry.path(), time)? } else { metadata.modified()? > time };
-        if is_newer {
-            return Ok(true);
-        }
+        let below = if metadata.is_dir() { hash_metadata(&entry.path())? } else { 0 };
+        let mut hasher = DefaultHasher::new();
+        (entry.file_name(), metadata.len(), metadata.modified()?, below).hash(&mut hasher);
+        sum = sum.wrapping_add(hasher.finish());
     }
-    Ok(false)
+    Ok(sum)
 }

@@ -1,4 +1,4 @@
-use std::io::Write;
+use std::{io::Write, time::SystemTime};
 
 use onrush_system::{DiskReserve, Inodes};
 use rustix::{fs::Mode, process::umask};
@@ -219,6 +219,8 @@ fn parts_become_one_folder_without_a_copy() {
     let later = SystemTime::now() + std::time::Duration::from_secs(1);
     File::open(package.root().join("lib/serve")).unwrap().set_modified(later).unwrap();
     assert_eq!(package.parts.iter().map(|part| part.is_modified()).collect::<Vec<_>>(), [false, true]);
+    fs::remove_file(package.parts[0].root().join("lib/a.jar")).unwrap();
+    assert!(package.parts[0].is_modified());
 }
 
 #[test]
