@@ -317,5 +317,7 @@ fn plain_response(status: StatusCode) -> Response<Body> {
 }
 
 fn unreadable(error: ArtifactError) -> InvokeError {
-    InvokeError::refused(Code::Unavailable, format!("this node cannot read the function's files: {error}"))
+    let is_missing = matches!(error, ArtifactError::Missing(_));
+    let remedy = if is_missing { "; if no node is down, deploy the same files again" } else { "" };
+    InvokeError::refused(Code::Unavailable, format!("this node cannot read the function's files: {error}{remedy}"))
 }

@@ -440,3 +440,13 @@ async fn an_archive_is_reproducible_and_others_are_refused() {
         assert!(matches!(error, ArtifactError::Rejected(_)), "{error}");
     }
 }
+
+#[tokio::test]
+async fn the_error_for_a_lost_archive_names_the_remedy() {
+    let Fixture { store, assets, function, archive, requester, .. } = &Fixture::new(&["/a.txt"], "{}");
+    store.archives.lock().unwrap().clear();
+    let parts = &Request::new(()).into_parts().0;
+    let request = FileRequest { function, archive: *archive, requester: *requester, parts, path: "/", prefix: None };
+    let Err(error) = assets.respond(request).await else { panic!("not refused") };
+    assert!(error.to_string().contains("deploy the same files again"), "{error}");
+}
