@@ -100,10 +100,8 @@ pub(crate) async fn build_components(
         authority: base.trust.as_ref().and_then(|trust| trust.fingerprint()),
     };
     let gateway = build_gateway(&base, &context, &cached_router, authenticator, &data);
-    let api = Api::new(api_config(&base.settings), api);
-    local_control.api.get_or_init(|| Arc::downgrade(&api));
     let node = RunningNode {
-        api,
+        api: local_control.watch_commands(Api::new(api_config(&base.settings), api)),
         gateway: Some(gateway.with_assets(assets.clone()).with_pictures(pictures)),
         key_sync: local_control.key_sync.clone(),
         certificates: start_acme(&base, &control, supervisor),

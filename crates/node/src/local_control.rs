@@ -35,7 +35,7 @@ use crate::{
 pub(crate) struct LocalControl {
     pub(crate) consensus: Arc<Consensus>,
     pub(crate) worker: Arc<Worker>,
-    /// Set once it is built, for which it needs this.
+    /// Set later, because the API is built from this control.
     pub(crate) api: OnceLock<Weak<Api>>,
     pub(crate) groups: Arc<GroupHost>,
     pub(crate) queue: Arc<CallQueue>,
@@ -58,6 +58,12 @@ pub(crate) struct LocalControl {
 }
 
 impl LocalControl {
+    /// Makes a drain wait for the one-off commands of an API, which it returns.
+    pub(crate) fn watch_commands(&self, api: Arc<Api>) -> Arc<Api> {
+        self.api.get_or_init(|| Arc::downgrade(&api));
+        api
+    }
+
     /// Like [`LocalNode::await_ready`], without a trial start. The node that takes a deploy has made one already.
     pub(crate) async fn await_prepared(&self, version: &VersionName, timeout: Duration) -> Result<(), String> {
         let deadline = Instant::now() + timeout;
