@@ -430,9 +430,12 @@ fn refuse(name: &str, why: &str) -> PrepareError {
     PrepareError::Unfit(format!("the package is refused: {name:?} {why}"))
 }
 
-#[allow(clippy::needless_pass_by_value, reason = "for map_err")]
+/// An error of the operating system, such as a full disk, is this node's, so another node can take the call.
 fn damaged(error: ZipError) -> PrepareError {
-    PrepareError::Unfit(format!("the package's zip is damaged: {error}"))
+    match error {
+        ZipError::Io(error) if error.raw_os_error().is_some() => cannot_unpack(error),
+        error => PrepareError::Unfit(format!("the package's zip is damaged: {error}")),
+    }
 }
 
 #[cfg(test)]

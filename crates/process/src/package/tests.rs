@@ -244,3 +244,11 @@ fn the_rules_of_a_package_apply_to_its_parts_together() {
     let folder = tempfile::tempdir().unwrap();
     assert!(join(folder.path(), &[&[("b", 0o644, b"")]], &config).unwrap_err().contains("no file \"bootstrap\""));
 }
+
+#[test]
+fn a_full_disk_is_not_blamed_on_the_package() {
+    let full = fs::write("/dev/full", "x").unwrap_err();
+    assert!(matches!(damaged(full.into()), PrepareError::Failed(_)));
+    let corrupt = io::Error::from(io::ErrorKind::InvalidData);
+    assert!(matches!(damaged(corrupt.into()), PrepareError::Unfit(_)));
+}
