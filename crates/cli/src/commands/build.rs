@@ -120,7 +120,7 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
     let mut shell = Command::new("sh");
     let python = add_python_environment(&mut shell, manifest, name, function)?;
     let status = shell
-        .args(["-c", command])
+        .args(["-ec", command])
         .current_dir(&manifest.directory)
         .stdin(Stdio::null())
         .stdout(std::io::stderr())

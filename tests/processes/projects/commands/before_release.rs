@@ -58,6 +58,9 @@ async fn it_runs_once_for_each_new_version_and_a_failure_keeps_the_last_one() {
     assert_failed(&failed, "before-release failed: exit code 4; it wrote:");
     assert_failed(&failed, "  broken\n");
     assert_failed(&up(&cluster, "two", "false; python3 migrate.py", &[]).await, "exit code 1");
+    let with_build = write_version(&cluster, "two", migrate);
+    fs::write(&with_build, format!("{}\nbuild = 'false; true'", fs::read_to_string(&with_build).unwrap())).unwrap();
+    assert_failed(&cluster.onrush(0, &["up", "-f", &with_build]).await, "build");
     assert_state(&cluster, "one", "2").await;
 
     up(&cluster, "two", migrate, &[]).await.success();
