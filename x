@@ -10,7 +10,7 @@ cd "$root"
 target=${CARGO_TARGET_DIR:-$root/target}
 cache=${XDG_CACHE_HOME:-~/.cache}/onrush
 readonly caller_directory root target cache
-readonly MIN_RUST=1.95
+readonly MIN_RUST=1.100
 
 # shellcheck source=scripts/lib/build.sh
 source "$root/scripts/lib/build.sh"

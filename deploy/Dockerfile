@@ -32,7 +32,7 @@ STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/bin/tini", "-s", "--", "/usr/local/bin/onrush"]
 CMD ["--help"]
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev g++ make pkg-config python3
 WORKDIR /src
 COPY . .

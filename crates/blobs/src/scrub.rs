@@ -42,7 +42,7 @@ pub(crate) fn slice_of(digest: Digest) -> u16 {
 impl StoreState {
     pub(crate) async fn run_scrubs(self: &Arc<Self>) -> Infallible {
         if self.config.scrub_rate.0 == 0 {
-            return pending().await;
+            pending::<!>().await;
         }
         sleep(START_DELAY).await;
 

@@ -94,7 +94,7 @@ impl CachedBuffer {
     fn start_loan(&self) -> Option<Arc<Loan>> {
         let budget = &self.budget;
         let add = |lent| (lent <= budget.limit / 2).then_some(lent + self.size() as u64);
-        budget.lent.fetch_update(Relaxed, Relaxed, add).ok()?;
+        budget.lent.try_update(Relaxed, Relaxed, add).ok()?;
         Some(Arc::new(Loan { content: self.content.clone(), budget: Arc::clone(budget), is_evicted: false.into() }))
     }
 }

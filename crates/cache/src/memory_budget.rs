@@ -73,7 +73,7 @@ impl MemoryReservation {
     /// Reserves `bytes` more; returns whether they were available.
     pub(crate) fn try_grow(&mut self, bytes: u64) -> bool {
         let add = |used: u64| used.checked_add(bytes).filter(|used| *used <= self.budget.limit);
-        let Ok(used) = self.budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add) else { return false };
+        let Ok(used) = self.budget.used.try_update(Ordering::Relaxed, Ordering::Relaxed, add) else { return false };
         self.budget.peak.fetch_max(used + bytes, Ordering::Relaxed);
         self.bytes += bytes;
         true

@@ -112,7 +112,7 @@ impl ClockSync {
             }
             knew_members = knows_members;
             if catalog.changed().await.is_err() {
-                return pending().await;
+                pending::<!>().await;
             }
         }
     }

@@ -134,7 +134,7 @@ impl RouteUpdates {
                 else => true,
             };
             if has_ended {
-                return std::future::pending().await;
+                std::future::pending::<!>().await;
             }
         }
     }

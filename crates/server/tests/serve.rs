@@ -323,7 +323,7 @@ impl onrush_server::Accept for ExhaustedListener {
 
     async fn accept(&self) -> std::io::Result<(TcpStream, std::net::SocketAddr)> {
         const EMFILE: i32 = 24;
-        let left = self.failures.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1));
+        let left = self.failures.try_update(SeqCst, SeqCst, |left| left.checked_sub(1));
         if left.is_ok() { Err(std::io::Error::from_raw_os_error(EMFILE)) } else { self.inner.accept().await }
     }
 }

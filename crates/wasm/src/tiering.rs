@@ -96,7 +96,7 @@ impl TierState {
     pub(crate) fn code_for_call(&self) -> Option<Arc<OptimizedCode>> {
         let code = self.code.get()?;
         let count_down = |left: u32| left.checked_sub(1);
-        let on_probation = self.probation.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down).is_ok();
+        let on_probation = self.probation.try_update(Ordering::Relaxed, Ordering::Relaxed, count_down).is_ok();
         (!on_probation).then(|| Arc::clone(code))
     }
 

@@ -73,7 +73,7 @@ impl CallCounts {
 
     fn change_if(&self, plus: u64, minus: u64, is_allowed: impl Fn(CountsSnapshot) -> bool) -> bool {
         let change = |now| is_allowed(CountsSnapshot(now)).then_some(now + plus - minus);
-        self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
+        self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
     }
 
     fn change(&self, plus: u64, minus: u64) -> CountsSnapshot {

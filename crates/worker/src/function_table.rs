@@ -102,7 +102,7 @@ impl NamespaceState {
 
     fn try_acquire(&self, limit: usize) -> bool {
         let change = |calls| ((calls % COUNT_RANGE) < limit as u64).then_some(calls + 1 + self.computing_call());
-        self.calls.fetch_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
+        self.calls.try_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
     }
 
     fn release(&self, is_computing: bool) {
@@ -121,7 +121,7 @@ impl RunningCalls {
 
     fn try_increment(&self, limit: usize) -> bool {
         let change = |calls| (calls < limit).then_some(calls + 1);
-        self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
+        self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
     }
 
     fn decrement(&self) {

@@ -71,7 +71,7 @@ impl ConcurrencyLimit {
 
     pub(crate) fn try_acquire(&self) -> Result<ConcurrencyPermit, InvokeError> {
         let increment = |running| (running < self.limit).then_some(running + 1);
-        if self.running.fetch_update(Relaxed, Relaxed, increment).is_ok() {
+        if self.running.try_update(Relaxed, Relaxed, increment).is_ok() {
             return Ok(ConcurrencyPermit { running: Arc::clone(&self.running), other: None });
         }
         let message =

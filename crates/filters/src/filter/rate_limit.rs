@@ -142,7 +142,7 @@ impl RateLimit {
         let now = self.started.elapsed();
         let outcome = match &self.state {
             LimiterState::Shared(arrival_time) => {
-                let updated = arrival_time.fetch_update(Relaxed, Relaxed, |time| quota.admit(time, now));
+                let updated = arrival_time.try_update(Relaxed, Relaxed, |time| quota.admit(time, now));
                 updated.map(drop).map_err(|time| quota.wait(time, now))
             }
             LimiterState::PerCaller(table) => {

@@ -138,7 +138,7 @@ impl RetryPolicy {
         let share = self.settings.budget * ONE_RETRY / 100;
         let add = |left: u32| (left < MAX_BUDGET).then(|| (left + share).min(MAX_BUDGET));
         // Fails if the budget is full, and then there is nothing to add.
-        let _full = self.budget_left.fetch_update(Relaxed, Relaxed, add);
+        let _full = self.budget_left.try_update(Relaxed, Relaxed, add);
     }
 
     /// The wait before the next attempt; `None` if the call is not to be retried. `tried` counts the attempts so far,
@@ -147,7 +147,7 @@ impl RetryPolicy {
         if tried >= self.settings.attempts || !self.is_retryable(outcome) {
             return None;
         }
-        self.budget_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(ONE_RETRY)).ok()?;
+        self.budget_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(ONE_RETRY)).ok()?;
         let backoff = Backoff { initial: self.settings.backoff.0, max: MAX_BACKOFF }.delay(u32::from(tried - 1));
         let half = backoff / 2;
         let jitter = u32::try_from(chance % 1_000).unwrap_or_default();

@@ -36,7 +36,7 @@ impl ProbeBudget {
     pub(super) fn try_spend(&self, count: usize) -> bool {
         let cost = self.probe_cost * i64::try_from(count).unwrap_or(i64::MAX / self.probe_cost);
         let spend = |nanos: i64| (nanos >= cost).then(|| nanos - cost);
-        self.nanos.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
+        self.nanos.try_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
     }
 }
 

@@ -83,7 +83,7 @@ struct ContendedStore {
 impl KeyValueStore for ContendedStore {
     async fn get(&self, store: &StoreName, keys: &[Key], how: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
         let entries = self.inner.get(store, keys, how).await;
-        if self.interferences.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
+        if self.interferences.try_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok() {
             self.write(store, vec![Write::new(keys[0].clone(), add_one())]).await?;
         }
         entries
