@@ -186,8 +186,6 @@ fuzz() {
 
 isolation() {
   setup_host
-  # The same build as in the gate: a single package would have other features, and compile its dependencies again.
-  cargo build --workspace --all-targets --locked
   exec "$root/tests/checks/isolation.sh"
 }
 

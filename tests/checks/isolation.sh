@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # Runs the process isolation tests (docs/operate/isolation.md) in a small virtual machine whose kernel supports every
 # isolation layer, for hosts without control groups. Runs them as root and as an unprivileged user, in two minutes.
-# `./x isolation` compiles the tests first.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -37,10 +36,12 @@ put() {
   done
 }
 
-need_packages "to run a virtual machine" qemu-system-x86 cpio busybox-static bubblewrap
-tests=$(find "$target/debug/deps" -name 'confine-*' -perm -u+x -printf '%T@ %p\n' | sort -n | tail -n 1 | cut -d' ' -f2-)
-if [[ -z $tests ]]; then
-  echo "no compiled tests in $target: run './x isolation'" >&2
+need_packages "to run a virtual machine" qemu-system-x86 cpio busybox-static bubblewrap jq
+# The same build as in the gate: a single package would have other features, and compile its dependencies again.
+tests=$(cargo build --workspace --all-targets --locked --message-format=json-render-diagnostics |
+  jq -r 'select(.target.name == "confine" and .profile.test) | .executable')
+if [[ ! -x $tests ]]; then
+  echo "cargo has not built the test \"confine\" of onrush-process" >&2
   exit 1
 fi
 

@@ -32,18 +32,14 @@ copy_tree() {
   (cd "$tree" && sed -n 's,^+++ b/,,p' "$root"/tests/mutants/*.patch | sort -u | xargs -r touch -c)
 }
 
-# Starts from the existing build: hard links to files that the compiler replaces, copies of those that it modifies in
-# place.
+# Starts from a copy of the existing build, so that the dependencies are not compiled again. Cargo removes our own
+# crates from it, which are most of its size.
 reuse_build() {
   if [[ -d $work/build || ! -d $target/debug ]]; then return; fi
   rm -rf "$work/build.part"
   mkdir -p "$work/build.part"
-  cp -al "$target/debug" "$work/build.part/"
-  for folder in .fingerprint build; do
-    rm -rf "$work/build.part/debug/$folder"
-    cp -a "$target/debug/$folder" "$work/build.part/debug/"
-  done
-  rm -f "$work/build.part/debug/.cargo-lock"
+  cp -a --reflink=auto "$target/CACHEDIR.TAG" "$target/debug" "$work/build.part/"
+  (cd "$root" && cargo clean --quiet --workspace --target-dir "$work/build.part")
   mv "$work/build.part" "$work/build"
 }
 

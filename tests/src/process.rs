@@ -9,7 +9,7 @@ use tokio::{
 
 use crate::{
     logged_process::{LoggedProcess, read_status_bytes},
-    shortcuts::{CODE_CACHE_VARIABLE, code_cache},
+    shortcuts::{CODE_CACHE, CODE_CACHE_VARIABLE},
 };
 
 /// The result of a command.
@@ -81,7 +81,9 @@ impl NodeProcess {
     /// If it cannot be started.
     pub fn start_with_environment(exe: &Path, arguments: &[String], variables: &[(&str, &Path)], log: &Path) -> Self {
         let mut command = Command::new(exe);
-        command.env(CODE_CACHE_VARIABLE, code_cache().unwrap_or_default());
+        if !variables.iter().any(|(name, _)| *name == CODE_CACHE_VARIABLE) {
+            command.env(CODE_CACHE_VARIABLE, &*CODE_CACHE);
+        }
         command.arg("start").args(arguments).envs(variables.iter().copied());
         let (process, stdout) = LoggedProcess::start_piped(&mut command, log).expect("a running node");
         Self { process, lines: BufReader::new(stdout).lines() }

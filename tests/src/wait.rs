@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use crate::shortcuts::is_test;
-
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// In tests, the interval grows to this. Most polls start a command, so that waiting would otherwise fill a core.
+/// The interval grows to this. Most polls start a command, so that waiting would otherwise fill a core.
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Polls until `condition` returns a value. Returns the value, and how long it took.
@@ -20,10 +18,9 @@ where
     F: AsyncFnMut() -> Result<T, String>,
 {
     let started = Instant::now();
-    let max_interval = if is_test() { MAX_POLL_INTERVAL } else { POLL_INTERVAL };
     let mut last_error = String::from("the condition was never polled");
     while started.elapsed() < limit {
-        let next_poll = Instant::now() + (started.elapsed() / 4).clamp(POLL_INTERVAL, max_interval);
+        let next_poll = Instant::now() + (started.elapsed() / 4).clamp(POLL_INTERVAL, MAX_POLL_INTERVAL);
         match tokio::time::timeout(limit.saturating_sub(started.elapsed()), condition()).await {
             Ok(Ok(value)) => return (value, started.elapsed()),
             Ok(Err(error)) => last_error = error,

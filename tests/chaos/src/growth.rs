@@ -8,7 +8,9 @@ use std::{fs, path::Path, time::Duration};
 
 use anyhow::ensure;
 use onrush_client::ClientOptions;
-use onrush_tests::{Member, NodeProcess, Output, cluster::TIMEOUT, guests, process, wait};
+use onrush_tests::{
+    Member, NodeProcess, Output, cluster::TIMEOUT, guests, process, shortcuts::CODE_CACHE_VARIABLE, wait,
+};
 use rustix::process::Signal;
 use tokio::time::Instant;
 
@@ -140,7 +142,8 @@ impl Operator<'_> {
                 false => node.arguments(&seeds),
             };
             let log = self.logs.join(&node.name).with_extension("log");
-            node.process = Some(NodeProcess::start(self.binary, &arguments, &log));
+            let compiles_alone = [(CODE_CACHE_VARIABLE, Path::new(""))];
+            node.process = Some(NodeProcess::start_with_environment(self.binary, &arguments, &compiles_alone, &log));
             self.nodes.push(node);
         }
 
