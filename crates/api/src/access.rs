@@ -18,7 +18,7 @@ use axum::{
 use http::{HeaderMap, Uri, header};
 use onrush_catalog::Command;
 use onrush_server::Unauthenticated;
-use onrush_trust::{Principal, extract_token};
+use onrush_trust::{Principal, Token, TokenKind, extract_token};
 use onrush_types::{ACME_NAMESPACE, Code, DEFAULT_NAMESPACE, Label};
 
 use self::challenge::Challenge;
@@ -145,7 +145,7 @@ impl Api {
         request: Request,
         next: impl FnOnce(Request) -> F,
     ) -> Result<Response, ApiError> {
-        let caller = self.find_caller(request.headers(), request.uri())?;
+        let caller = self.find_caller(request.headers(), request.uri()).await?;
         match caller {
             // Refused before the body is read.
             Caller::Anonymous if !is_public(request.uri().path()) => Err(token_required()),
@@ -154,7 +154,7 @@ impl Api {
         }
     }
 
-    fn find_caller(&self, headers: &HeaderMap, uri: &Uri) -> Result<Caller, ApiError> {
+    async fn find_caller(&self, headers: &HeaderMap, uri: &Uri) -> Result<Caller, ApiError> {
         let unknown = |why: String| ApiError::new(Code::Unauthenticated, why);
         if let Some(api) = &self.parts.frontends.signed_api
             && (api.owns_path)(uri.path())
@@ -166,6 +166,9 @@ impl Api {
         let credentials = credentials.to_str().map_err(|_| unknown("authorization: is not text".to_owned()))?;
         let text =
             extract_token(credentials).ok_or_else(|| unknown("authorization: expected `Bearer TOKEN`".to_owned()))?;
+        if let Ok(token) = Token::parse(&text, TokenKind::Access) {
+            self.token_catch_up.wait_for(&*self.parts.store, &token.name, token.secret.hash()).await;
+        }
         let catalog = self.parts.store.watch().borrow().clone();
         let received = self.parts.authenticator.authenticate(&catalog, &text, self.parts.clock.latest_ms());
         let principal = received.inspect_err(|error| {

@@ -16,7 +16,7 @@ use onrush_seams::WallClock;
 use onrush_sql::Databases;
 use onrush_stats::ReportSource;
 use onrush_store_api::ClusterState;
-use onrush_trust::{Authenticator, Fingerprint, Vault};
+use onrush_trust::{Authenticator, Fingerprint, TokenCatchUp, Vault};
 use onrush_types::Label;
 use onrush_workflows::Workflows;
 use tokio::sync::Semaphore;
@@ -142,6 +142,7 @@ pub struct Api {
     pub(crate) archived_images: ArchivedImages,
     pub(crate) upload_receipts: UploadReceipts,
     pub(crate) anonymous_requests: AnonymousRequests,
+    pub(crate) token_catch_up: TokenCatchUp,
     pub(crate) tasks: TaskTracker,
 }
 
@@ -165,6 +166,7 @@ impl Api {
             archived_images: ArchivedImages::default(),
             upload_receipts: UploadReceipts::default(),
             anonymous_requests: AnonymousRequests::default(),
+            token_catch_up: TokenCatchUp::default(),
             tasks: TaskTracker::new(),
             config,
             parts: Box::new(Box::new(parts)),

@@ -8,7 +8,7 @@ use onrush_proto::{
     internal::{AdmitReply, AdmitRequest, IssuedIdentity as IssuedIdentityMessage, Refusal as RefusalMessage},
 };
 use onrush_seams::WallClock;
-use onrush_trust::{PrivateNetwork, Secret, is_bound_to};
+use onrush_trust::{PrivateNetwork, Secret, TokenCatchUp, is_bound_to};
 use onrush_types::{ClusterVersionRange, ClusterView, Code, CodedError, NodeId, RequestId};
 use tokio::sync::watch;
 use tonic::Status;
@@ -25,6 +25,7 @@ pub(crate) struct NodeAdmission {
     pub(crate) clock: Arc<dyn WallClock>,
     /// In private clusters.
     pub(crate) trust: Option<Arc<PrivateNetwork>>,
+    pub(crate) token_catch_up: TokenCatchUp,
 }
 
 pub(crate) fn not_ready() -> Status {
@@ -46,7 +47,7 @@ impl NodeAdmission {
         let now_ms = self.clock.now_ms();
         let command = read_admission(&request, self.trust.is_some())?;
         if self.trust.is_some() {
-            self.check_token(&request, self.clock.latest_ms())?;
+            self.check_token(&request).await?;
             check_sender(request_id, &request.public_key)?;
         }
         let is_ephemeral = matches!(&command, Command::AllocateNode { roles, .. } if roles.ephemeral);
@@ -117,12 +118,15 @@ impl NodeAdmission {
     }
 
     /// Checks the token's secret. The catalog decides whether the token still admits nodes.
-    fn check_token(&self, request: &AdmitRequest, now_ms: u64) -> Result<(), Status> {
+    async fn check_token(&self, request: &AdmitRequest) -> Result<(), Status> {
         let refused = |why: &str| code_status(Code::Unauthenticated, why);
         let secret = <[u8; 32]>::try_from(request.secret.as_ref()).map_err(|_| refused("the join token is missing"))?;
         let name = request.token.parse().map_err(|_| refused("the join token is missing"))?;
+        let hash = Secret::from(secret).hash();
+        self.token_catch_up.wait_for(&*self.store, &name, hash).await;
+
         let catalog = self.store.watch().borrow().clone();
-        let token = catalog.join_token(&name, Secret::from(secret).hash(), now_ms);
+        let token = catalog.join_token(&name, hash, self.clock.latest_ms());
         let token = token.map_err(|refusal| refused(&refusal.why))?;
         match token.grant {
             Grant::Join(_) | Grant::JoinEphemeral(_) => Ok(()),
@@ -210,7 +214,13 @@ mod tests {
             let store = FakeStore::new();
             commit(&store, Command::SetLevel { level: ClusterVersion::NEWEST, held: false }).await;
             let view = watch::Sender::new(Arc::new(ClusterView::empty(NodeId(1)))).subscribe();
-            let admission = NodeAdmission { store: store.clone(), view, clock: Arc::new(SystemClock), trust: None };
+            let admission = NodeAdmission {
+                store: store.clone(),
+                view,
+                clock: Arc::new(SystemClock),
+                trust: None,
+                token_catch_up: TokenCatchUp::default(),
+            };
             let request = AdmitRequest {
                 request: write_request(RequestId::new()),
                 name: "w1".to_owned(),

@@ -9,7 +9,7 @@ use onrush_proto::internal::{
     join_server::{Join, JoinServer},
 };
 use onrush_seams::{Entropy, WallClock};
-use onrush_trust::PrivateNetwork;
+use onrush_trust::{PrivateNetwork, TokenCatchUp};
 use onrush_types::{ClusterId, ClusterView, NodeId};
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
@@ -86,7 +86,8 @@ impl JoinContext {
         trust: Option<Arc<PrivateNetwork>>,
     ) {
         // A second call has no effect.
-        let _is_first = self.admission.set(NodeAdmission { store, view, clock, trust }).is_ok();
+        let admission = NodeAdmission { store, view, clock, trust, token_catch_up: TokenCatchUp::default() };
+        let _is_first = self.admission.set(admission).is_ok();
     }
 
     /// From now on `Hello` reports this node's clocks, by which the members steer theirs.

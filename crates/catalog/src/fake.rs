@@ -12,6 +12,7 @@ use crate::{Catalog, CatalogStore, Command, CommitError, Committed, Proposal};
 pub struct FakeStore {
     catalog: watch::Sender<Arc<Catalog>>,
     has_quorum: std::sync::atomic::AtomicBool,
+    unapplied: watch::Sender<Vec<Proposal>>,
 }
 
 impl FakeStore {
@@ -31,12 +32,21 @@ impl FakeStore {
         if let Some(cluster) = &mut catalog.cluster {
             cluster.level = Some(ClusterVersion::OLDEST);
         }
-        Arc::new(Self { catalog: watch::Sender::new(Arc::new(catalog)), has_quorum: true.into() })
+        Arc::new(Self {
+            catalog: watch::Sender::new(Arc::new(catalog)),
+            has_quorum: true.into(),
+            unapplied: watch::Sender::default(),
+        })
     }
 
     /// Simulates the loss of the quorum, or its return.
     pub fn set_down(&self, down: bool) {
         self.has_quorum.store(!down, std::sync::atomic::Ordering::SeqCst);
+    }
+
+    /// Simulates a change that the majority has committed, and that this node gets only with its next fresh read.
+    pub fn commit_elsewhere(&self, proposal: Proposal) {
+        self.unapplied.send_modify(|unapplied| unapplied.push(proposal));
     }
 
     fn check_quorum(&self) -> Result<(), CommitError> {
@@ -60,6 +70,9 @@ impl CatalogStore for FakeStore {
 
     async fn fresh(&self, _timeout: Duration) -> Result<Arc<Catalog>, CommitError> {
         self.check_quorum()?;
+        for proposal in self.unapplied.send_replace(Vec::new()) {
+            self.catalog.send_modify(|catalog| drop(Arc::make_mut(catalog).apply(&proposal)));
+        }
         Ok(self.catalog.borrow().clone())
     }
 

@@ -30,6 +30,7 @@ mod shared_keys; // keys that all nodes have, and their rotation
 mod tls; // the rustls configurations
 mod tls_listener; // connections that begin with a handshake
 mod token; // cluster tokens as text
+mod token_catch_up; // waits for a token that this node may not have yet
 mod token_reset; // a request for a new admin token
 mod vault; // encrypts functions' secrets
 mod verify; // servers known by their authority's fingerprint
@@ -51,6 +52,7 @@ pub use self::{
     shared_keys::SharedKeys,
     tls_listener::{TlsConnection, TlsListener},
     token::{Fingerprint, Token, TokenError, TokenKind},
+    token_catch_up::TokenCatchUp,
     token_reset::TokenReset,
     vault::{Vault, VaultError},
 };

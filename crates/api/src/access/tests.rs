@@ -6,7 +6,7 @@ use axum::{
 };
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
-use onrush_catalog::Command;
+use onrush_catalog::{CatalogStore as _, Command, Proposal, TokenRecord};
 use onrush_server::Unauthenticated;
 use onrush_types::{ArtifactRef, Code, FunctionName, FunctionSpec, RequestId, RuntimeKind};
 use tokio::time::{Instant, timeout};
@@ -43,13 +43,26 @@ async fn a_token_shows_its_own_namespaces_until_it_is_revoked() {
 }
 
 #[tokio::test]
+async fn a_token_that_another_node_has_just_created_is_accepted() {
+    let creator = private_bench();
+    let credentials = format!("Bearer {}", token(&creator, "new", &["*:read"]).await);
+    let TokenRecord { name, hash, grant, .. } =
+        (**creator.store.watch().borrow().tokens.values().next().unwrap()).clone();
+    let command = Command::AddToken { name, hash, grant, life_ms: 60_000, rate: None };
+
+    let lagging = private_bench();
+    lagging.store.commit_elsewhere(Proposal { request: RequestId::new(), at_ms: 0, command });
+    assert_eq!(ask(&lagging, "GET", "/v1/cluster", Some(&credentials)).await.0, 200);
+}
+
+#[tokio::test]
 async fn a_token_that_was_accepted_by_an_outdated_catalog_changes_nothing() {
     let bench = private_bench();
     token(&bench, "admin", &["*:admin"]).await;
     token(&bench, "reader", &["*:read"]).await;
     let former = format!("Bearer {}", token(&bench, "former", &["*:admin"]).await);
     let request = Request::builder().header("authorization", former).body(()).unwrap();
-    let caller = bench.api.find_caller(request.headers(), request.uri()).unwrap();
+    let caller = bench.api.find_caller(request.headers(), request.uri()).await.unwrap();
     commit(&bench, Command::RemoveToken { name: "former".parse().unwrap() }).await;
 
     let change = super::CALLER.scope(caller, bench.api.revoke_token("reader".parse().unwrap(), RequestId::new()));

@@ -17,7 +17,7 @@ impl Catalog {
     pub fn token(&self, name: &Label, hash: Digest, now_ms: u64) -> Result<&Arc<TokenRecord>, CodedError> {
         let remedy =
             "`onrush token create` makes another, or `onrush token reset` on a node itself where no token is left";
-        self.find_token(name, hash, now_ms, remedy)
+        self.check_token(name, hash, now_ms, remedy)
     }
 
     /// The same for the join token of a new node.
@@ -25,10 +25,15 @@ impl Catalog {
     /// # Errors
     /// As for [`Self::token`].
     pub fn join_token(&self, name: &Label, hash: Digest, now_ms: u64) -> Result<&Arc<TokenRecord>, CodedError> {
-        self.find_token(name, hash, now_ms, "`onrush token create --join` makes another")
+        self.check_token(name, hash, now_ms, "`onrush token create --join` makes another")
     }
 
-    fn find_token(
+    /// The token with this name and this hash of its secret, also if it has expired.
+    pub fn find_token(&self, name: &Label, hash: Digest) -> Option<&Arc<TokenRecord>> {
+        self.tokens.get(name).filter(|token| bool::from(token.hash.0.ct_eq(&hash.0)))
+    }
+
+    fn check_token(
         &self,
         name: &Label,
         hash: Digest,
@@ -36,8 +41,7 @@ impl Catalog {
         remedy: &str,
     ) -> Result<&Arc<TokenRecord>, CodedError> {
         let refuse = |why| Err(CodedError { code: Code::Unauthenticated, why });
-        let token = self.tokens.get(name).filter(|token| bool::from(token.hash.0.ct_eq(&hash.0)));
-        match token {
+        match self.find_token(name, hash) {
             Some(token) if now_ms < token.expires_ms => Ok(token),
             Some(_) => refuse(format!("the token {name} has expired; {remedy}")),
             None => refuse(format!("the token is unknown here, or was revoked; {remedy}")),
