@@ -13,7 +13,7 @@ use prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 
-const RELEASED_DESCRIPTORS: &[u8] = include_bytes!("golden/released-b3b028b0.binpb");
+const RELEASED_DESCRIPTORS: &[u8] = include_bytes!("golden/released-e55074fa.binpb");
 const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/all.bin"));
 
 /// What clients rely on: the signature of each declaration, by its kind and full name.

@@ -275,6 +275,51 @@ fn proposals_9() -> Vec<Proposal> {
     [proposals_7(), numbered(900, commands)].concat()
 }
 
+/// The same, and the changes whose rules depend on cluster version 10, once before the rise to it and once after.
+fn proposals_10() -> Vec<Proposal> {
+    let function = FunctionName::new(label("shop"), label("thumbnail"));
+    let changes = |stream: &str, routes: &[&str], releases: u64| {
+        let trigger = serde_json::from_value(serde_json::json!({ "nats": { "stream": stream } })).expect("a trigger");
+        vec![
+            Command::SetTriggers { name: function.clone(), triggers: [(label("orders"), trigger)].into() },
+            release_with_routes(routes, releases),
+            release_with_routes(&routes[..1], releases + 1),
+        ]
+    };
+    let mut spec = spec(10);
+    spec.process.scratch = Some(vec!["cache".to_owned()]);
+    spec.process.before_release = Some("migrate".to_owned());
+    let rise = vec![
+        Command::SetLevel { level: ClusterVersion(10), held: false },
+        Command::GrantStream { stream: "REFUNDS".to_owned(), namespace: label("blog"), is_granted: true },
+        Command::PutFunction { name: function.clone(), spec, expected: None },
+    ];
+    let commands = [changes("ORDERS", &["a", "b"], 0), rise, changes("REFUNDS", &["c", "d"], 2)].concat();
+    [proposals_9(), numbered(1_000, commands)].concat()
+}
+
+/// A release of a site with a guarded route for each name.
+fn release_with_routes(names: &[&str], expected: u64) -> Command {
+    let mut content = onrush_catalog::ReleaseContent::default();
+    let assets = Some(ArtifactRef { digest: Digest([10; 32]), size: 1 });
+    content.functions.insert(label("site"), FunctionSpec { assets, ..spec(10) });
+    for name in names {
+        let filters = [serde_json::json!({ "use": "ip-allow", "allow": ["192.0.2.0/24"] })];
+        let route = serde_json::json!({ "path": format!("/{name}"), "function": "site", "filters": filters });
+        let spec = serde_json::from_value(route).expect("a route");
+        content.bindings.routes.insert(label(name), onrush_catalog::ReleaseRoute { spec, needs_idempotence: false });
+    }
+    Command::ApplyRelease(Box::new(onrush_catalog::ReleasePlan {
+        namespace: label("shop"),
+        app: Some(label("site")),
+        content,
+        origin: Default::default(),
+        prune: false,
+        may_use_any_host: true,
+        expected,
+    }))
+}
+
 fn triggers() -> BTreeMap<Label, TriggerSpec> {
     let documents = [
         ("nightly", serde_json::json!({ "schedule": { "cron": "0 7 * * *", "timezone": "Europe/Berlin" } })),
@@ -390,9 +435,25 @@ fn files_of_format_9_are_read() {
     let catalog = decode_catalog(&read("format-9/catalog.bin")).unwrap();
     assert_eq!(read_batch(&read("format-9/proposals.bin")).unwrap(), proposals_9());
     assert_eq!(catalog, apply(&proposals_9()));
-    assert_eq!(encode_catalog(&catalog), read("format-9/catalog.bin"), "the previous release must read it");
     assert_eq!((catalog.dismissed.len(), catalog.nodes[&NodeId(5)].zone.as_deref()), (1, Some("rack 1")));
     assert_eq!(catalog.databases.values().map(|spec| spec.connections).collect::<Vec<_>>(), [7]);
+}
+
+/// Release 0.3.0 has written these files. A replica that replays the log must get the same catalog as those of 0.3.0.
+#[test]
+fn a_log_from_cluster_version_9_on_gives_the_catalog_of_the_previous_release() {
+    let read = |name: &str| std::fs::read(golden(name)).unwrap();
+    assert_eq!(read_batch(&read("format-10/proposals.bin")).unwrap(), proposals_10());
+    let mut catalog = apply(&proposals_10());
+    assert_eq!(decode_catalog(&read("format-10/catalog.bin")).unwrap(), catalog);
+    assert_eq!(encode_catalog(&catalog), read("format-10/catalog.bin"), "the previous release must read it");
+    assert_eq!(Vec::from_iter(catalog.streams.keys()), ["ORDERS", "REFUNDS"]);
+    assert!(!catalog.functions[&FunctionName::new(label("shop"), label("site"))].withheld_files.is_empty());
+
+    let before = catalog.clone();
+    let rise = Command::SetLevel { level: ClusterVersion::NEWEST, held: false };
+    catalog.apply(&numbered(1_100, vec![rise])[0]).accepted().unwrap();
+    assert_eq!((catalog.nodes, catalog.functions, catalog.routes), (before.nodes, before.functions, before.routes));
 }
 
 /// Run it by hand, once for each new format: `cargo test -p onrush-proto --test stored_formats -- --ignored`.
@@ -401,8 +462,8 @@ fn files_of_format_9_are_read() {
 fn write_golden_files() {
     let dir = golden(&format!("format-{FORMAT}"));
     std::fs::create_dir_all(&dir).unwrap();
-    std::fs::write(dir.join("proposals.bin"), encode_stored(ClusterVersion::NEWEST, &batch(&proposals_9()))).unwrap();
-    std::fs::write(dir.join("catalog.bin"), encode_catalog(&apply(&proposals_9()))).unwrap();
+    std::fs::write(dir.join("proposals.bin"), encode_stored(ClusterVersion::NEWEST, &batch(&proposals_10()))).unwrap();
+    std::fs::write(dir.join("catalog.bin"), encode_catalog(&apply(&proposals_10()))).unwrap();
 }
 
 #[test]

@@ -241,3 +241,34 @@ async fn ask(cluster: &PurgeCluster, to: NodeId, request: &PeerRequest) -> Resul
     let response = sent.map_err(|_| format!("no response within {CONFIRM_TIMEOUT:?}"))??;
     serde_json::from_slice(&response).map_err(|error| format!("invalid response: {error}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use serde::de::DeserializeOwned;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn assert_reads_back<T: Serialize + DeserializeOwned>(message: &Value) {
+        assert_eq!(json!(serde_json::from_value::<T>(message.clone()).unwrap()), *message);
+    }
+
+    /// The comparison of the protos does not see these messages, which are JSON inside a field of bytes.
+    #[test]
+    fn the_messages_are_those_of_release_0_3_0() {
+        let url = json!({ "host": "example.com", "path": "/a", "query": ["b=c"] });
+        let entry = json!({ "function": "web", "name": { "cache": "pages", "url": "/a" }, "url": url });
+        let selectors = json!([
+            { "url": url }, { "prefix": url }, { "tag": "news" }, { "function": "web" }, { "entry": entry }, "everything",
+        ]);
+        let updates = json!([
+            { "namespace": "shop", "origin": 7, "sequence": 2, "age_ms": 5, "selectors": selectors, "repeated_by": [3] },
+        ]);
+        let versions = json!({ "shop": { "7": { "sequence": 2, "time_ms": 1_000 } } });
+
+        for request in [json!({ "push": updates }), json!({ "compare": 14 }), json!({ "pull": versions })] {
+            assert_reads_back::<PeerRequest>(&request);
+        }
+        assert_reads_back::<PeerResponse>(&json!({ "updates": updates, "is_complete": true }));
+    }
+}
