@@ -147,10 +147,11 @@ impl Catalog {
             let why = format!("the cluster is at level {now} and never goes back to {level}");
             return Err(refuse(Code::Conflict, why));
         }
-        if level >= ClusterVersion::OLDEST && now < ClusterVersion::OLDEST {
+        let introduces = |feature| level.supports(feature) && !now.supports(feature);
+        if introduces(Feature::StorageRole) {
             self.inherit_storage();
         }
-        if level.supports(Feature::SafeDefaults) && !now.supports(Feature::SafeDefaults) {
+        if introduces(Feature::StreamGrants) {
             self.grant_streams_in_use();
         }
         match &mut self.cluster {

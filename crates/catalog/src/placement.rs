@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use onrush_types::{ClusterView, FunctionName, MembershipTarget, NodeId, NodeInfo, mix_bits, stable_hash};
+use onrush_types::{ClusterView, Feature, FunctionName, MembershipTarget, NodeId, NodeInfo, mix_bits, stable_hash};
 
 use crate::Catalog;
 
@@ -24,7 +24,8 @@ pub fn replica_nodes(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<NodeId
 /// The nodes whose copies of objects and code count. All others only cache.
 pub fn storage_nodes(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     // The conversion is going to give every member the role.
-    let holders = catalog.nodes.values().filter(|node| node.roles.has_storage() || !catalog.is_converted());
+    let has_roles = catalog.level().supports(Feature::StorageRole);
+    let holders = catalog.nodes.values().filter(|node| node.roles.has_storage() || !has_roles);
     holders.map(|node| node.id).chain(replica_nodes(catalog, voters)).collect()
 }
 

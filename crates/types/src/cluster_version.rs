@@ -27,9 +27,20 @@ impl ClusterVersion {
 }
 
 /// A format or rule that all nodes must share, and that a cluster therefore uses only from some version on.
+///
+/// A replicated rule keeps its feature for good, because a replica may replay a log of any age. It never reads
+/// [`ClusterVersion::OLDEST`] or [`ClusterVersion::NEWEST`], which later builds change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
-    /// Read-only packages, owners of namespaces, grants of streams, and the other defaults that prevent loss and leaks.
+    /// Only nodes with the role `storage` or a replica keep objects and code.
+    StorageRole,
+    /// A trigger on a NATS stream needs a grant for its namespace.
+    StreamGrants,
+    /// A release removes the routes that its application no longer lists, unless they were changed by hand.
+    RouteOwnership,
+    /// The catalog records which files of earlier versions a change of routes must not publish.
+    WithheldFiles,
+    /// Read-only packages, owners of namespaces, and the other defaults that prevent loss and leaks.
     SafeDefaults,
     /// One-off commands in the sandbox of a program: `before-release` and `onrush run`.
     Commands,
@@ -41,6 +52,8 @@ impl Feature {
     /// The first cluster version with the feature.
     pub const fn since(self) -> ClusterVersion {
         ClusterVersion(match self {
+            Self::StorageRole => 9,
+            Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
             Self::SafeDefaults | Self::Commands | Self::Purges => 10,
         })
     }

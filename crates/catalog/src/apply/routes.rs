@@ -20,7 +20,7 @@ impl Catalog {
         expected: Option<Revision>,
     ) -> Result<Effect, CodedError> {
         let effect = self.set_route(name, spec, needs_idempotence, expected)?;
-        if matches!(effect, Effect::Changed(_)) && self.level().supports(Feature::SafeDefaults) {
+        if matches!(effect, Effect::Changed(_)) && self.level().supports(Feature::RouteOwnership) {
             let route = Resource { kind: ResourceKind::Route, name: name.name.clone() };
             self.retain_owned(&name.namespace, |_, resource| *resource != route);
         }

@@ -17,7 +17,7 @@ impl Catalog {
         wanted: &BTreeMap<Label, TriggerSpec>,
         may_deploy_everywhere: bool,
     ) -> Vec<CodedError> {
-        if !self.level().supports(Feature::SafeDefaults) {
+        if !self.level().supports(Feature::StreamGrants) {
             return Vec::new();
         }
 

@@ -46,7 +46,7 @@ impl Catalog {
             || self.had_other_guard_in_release(version, path)
     }
 
-    /// Covers the routes that changed before the cluster had [`Feature::SafeDefaults`].
+    /// Covers the routes that changed before the cluster had [`Feature::WithheldFiles`].
     fn had_other_guard_in_release(&self, version: &FunctionVersion, path: &str) -> bool {
         let name = &version.function;
         let releases = self.apps_in(&name.namespace).flat_map(|app| &app.releases);
@@ -65,7 +65,7 @@ impl Catalog {
 
     /// Records what a command has opened. `before` has the routes before it.
     pub(super) fn withhold_files(&mut self, before: &OrdMap<RouteName, Arc<Route>>) {
-        if before.ptr_eq(&self.routes) || !self.level().supports(Feature::SafeDefaults) {
+        if before.ptr_eq(&self.routes) || !self.level().supports(Feature::WithheldFiles) {
             return;
         }
         let after = self.routes.clone();

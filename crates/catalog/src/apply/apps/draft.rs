@@ -39,7 +39,7 @@ impl<'a> ReleaseDraft<'a> {
             Self { catalog: catalog.clone(), plan, at_ms, unlisted, problems: Vec::new(), is_changed: false };
         let undone = app.filter(|_| plan.origin.restores.is_some()).map(App::released_resources).unwrap_or_default();
         // A route that stayed would serve the new version with its old filters.
-        let removes_routes = plan.origin.restores.is_none() && catalog.level().supports(Feature::SafeDefaults);
+        let removes_routes = plan.origin.restores.is_none() && catalog.level().supports(Feature::RouteOwnership);
         let is_removed = |resource: &&Resource| {
             plan.prune || undone.contains(resource) || (removes_routes && resource.kind == ResourceKind::Route)
         };
