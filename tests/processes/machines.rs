@@ -16,7 +16,7 @@ use crate::EXE;
 const QUICK_STOP: &str = "[tune.node]\ndrain-notice = '500ms'\n";
 
 /// The stopped nodes of a cluster that `released/record.sh` has recorded. They get other addresses than they had.
-async fn released_cluster(archive: &str, count: usize, settings: &str) -> Cluster {
+pub(crate) async fn released_cluster(archive: &str, count: usize, settings: &str) -> Cluster {
     let cluster = Cluster::new(EXE, count, settings);
     let archive = format!("{}/../../tests/processes/released/{archive}.tar.xz", env!("CARGO_MANIFEST_DIR"));
     let root = cluster.root().to_str().unwrap();

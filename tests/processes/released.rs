@@ -211,3 +211,15 @@ async fn a_backup_of_b3b028b0_is_restored() {
     node.start().await;
     node.check_data_of_39fae0af().await;
 }
+
+/// The archive leaves out the image's layer and the parts of `pages` and `server`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_of_e55074fa_opens_and_is_upgraded() {
+    let mut node = Node::unpack("e55074fa").await;
+    node.use_directory("private");
+    node.start().await;
+    node.check_data_of_39fae0af().await;
+    node.assert_lists(&["list", "-n", "shop"], &["pages", "server", "jit"]).await;
+    node.assert_lists(&["stream", "list", "-n", "shop"], &["ORDERS"]).await;
+    node.check_upgrade().await;
+}

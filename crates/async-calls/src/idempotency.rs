@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use onrush_kv::{Change, Condition, Consistency, Key, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, Feature, FunctionName, InvocationId, Label, to_millis};
+use onrush_types::{Code, CodedError, Digest, FunctionName, InvocationId, Label, to_millis};
 use uuid::Uuid;
 
 use crate::{
@@ -52,10 +52,10 @@ impl IdempotencyKey {
 
     /// Whether a conflict on this row means that the key is in use.
     pub fn has_row(&self, row: &Key) -> bool {
-        self.row == *row || self.shared_row.as_ref() == Some(row) || self.owned_row().as_ref() == Some(row)
+        self.row == *row || self.shared_row.as_ref() == Some(row)
     }
 
-    /// The row that says that the caller behind the shared row is known, and so has a row of its own.
+    /// The row with which cluster version 9 said that the caller behind the shared row has a row of its own.
     fn owned_row(&self) -> Option<Key> {
         self.shared_row.as_ref().map(|shared| idempotency_key(&hash_text(&["owned", shared.as_str()])))
     }
@@ -98,17 +98,10 @@ impl CallQueue {
         let set = Change::Set { value, expires_ms };
         let if_absent = |row: &Key, change| Write { key: row.clone(), condition: Condition::Absent, change };
 
-        let mut writes = vec![if_absent(&key.row, set.clone())];
-        if let Some((shared, owned)) = key.shared_row.as_ref().zip(key.owned_row()) {
-            // A request must not run again if an earlier build has accepted it, or gets its retry. Deleting an absent
-            // row only checks the condition.
-            if self.parts.catalog.borrow().level().supports(Feature::SafeDefaults) {
-                writes.push(if_absent(shared, Change::Delete));
-            } else {
-                writes.extend([if_absent(shared, set.clone()), if_absent(&owned, set)]);
-            }
-        }
-        writes
+        // A request must not run again if an earlier build has accepted it. Deleting an absent row only checks the
+        // condition.
+        let shared = key.shared_row.iter().map(|shared| if_absent(shared, Change::Delete));
+        [if_absent(&key.row, set)].into_iter().chain(shared).collect()
     }
 
     /// Whether the key's caller has itself used it. A shared row does not say whose request it stands for.

@@ -6,19 +6,20 @@
 use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use onrush_catalog::Catalog;
+use onrush_catalog::{Catalog, CatalogStore as _};
 use onrush_proto::{
     internal::{HelloReply, HelloRequest, join_client::JoinClient},
     peers::dial,
 };
 use onrush_seams::Network;
 use onrush_types::{ClusterVersion, ClusterView};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::{Response, metadata::MetadataValue};
 
 use crate::{Consensus, join_messages::write_cluster};
 
-/// Metadata of a response to `Hello`. The builds that run at old cluster versions lack it.
+/// Metadata of a response to `Hello`: the version to which the node's build converts older clusters. Release 0.3.0
+/// sends 1, and earlier ones nothing.
 const CONVERTS_KEY: &str = "onrush-converts";
 
 /// Time limit for a response to `Hello`. Gossip reveals the old members that are slower.
@@ -28,7 +29,8 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{name} runs an older onrush at level {level}, and this one needs at least {}: stop all nodes, then start them all \
-     with this onrush. Or start this node with its old executable",
+     with this onrush. Or start this node with its old executable, and raise the level first: `onrush cluster upgrade \
+     --finalize`",
     ClusterVersion::OLDEST
 )]
 pub struct OldMember {
@@ -37,7 +39,12 @@ pub struct OldMember {
 }
 
 pub(crate) fn mark_as_converting_build(response: &mut Response<HelloReply>) {
-    response.metadata_mut().insert(CONVERTS_KEY, MetadataValue::from_static("1"));
+    response.metadata_mut().insert(CONVERTS_KEY, MetadataValue::from(u16::from(ClusterVersion::OLDEST.0)));
+}
+
+fn is_converting_build(response: &Response<HelloReply>) -> bool {
+    let version = response.metadata().get(CONVERTS_KEY).and_then(|value| value.to_str().ok()?.parse().ok());
+    version.is_some_and(|version| ClusterVersion(version) >= ClusterVersion::OLDEST)
 }
 
 /// If the stored catalog is not converted, asks its members and the seeds for their builds. A node does this before it
@@ -55,7 +62,7 @@ pub async fn refuse_old_members(
     let responses = join_all(addresses.into_iter().map(|address| request_hello(network, address))).await;
 
     let is_old_member = |response: &Response<HelloReply>| {
-        response.get_ref().cluster == write_cluster(cluster.id) && !response.metadata().contains_key(CONVERTS_KEY)
+        response.get_ref().cluster == write_cluster(cluster.id) && !is_converting_build(response)
     };
     match responses.into_iter().flatten().find(is_old_member) {
         Some(response) => Err(OldMember { name: response.into_inner().name, level: catalog.level() }),
@@ -70,7 +77,7 @@ async fn request_hello(network: &Arc<dyn Network>, address: &str) -> Option<Resp
 
 fn find_old_member(catalog: &Catalog, view: &ClusterView) -> Option<OldMember> {
     let mut members = view.alive().filter(|node| !catalog.is_converted() && catalog.nodes.contains_key(&node.id));
-    let old = members.find(|node| node.levels.newest < ClusterVersion::OLDEST)?;
+    let old = members.find(|node| node.levels.is_of_older_build())?;
     Some(OldMember { name: old.name.to_string(), level: catalog.level() })
 }
 
@@ -80,12 +87,19 @@ impl Consensus {
         let mut view = self.view.clone();
         loop {
             let catalog = self.catalog.borrow().clone();
-            if let Some(old) = find_old_member(&catalog, &view.borrow_and_update()) {
+            if find_old_member(&catalog, &view.borrow_and_update()).is_none() {
+                if view.changed().await.is_err() {
+                    return pending().await;
+                }
+                continue;
+            }
+
+            // A node that joins the previous release passes through old versions while it replays the log.
+            let fresh = self.fresh(HELLO_TIMEOUT).await;
+            if let Some(old) = fresh.ok().and_then(|catalog| find_old_member(&catalog, &view.borrow())) {
                 return old;
             }
-            if view.changed().await.is_err() {
-                return pending().await;
-            }
+            sleep(self.config.membership_interval).await;
         }
     }
 

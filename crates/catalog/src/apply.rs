@@ -147,20 +147,28 @@ impl Catalog {
             let why = format!("the cluster is at level {now} and never goes back to {level}");
             return Err(refuse(Code::Conflict, why));
         }
-        let introduces = |feature| level.supports(feature) && !now.supports(feature);
+        match &mut self.cluster {
+            Some(cluster) if (cluster.level, cluster.held) != (Some(level), held) => {
+                cluster.held = held;
+                self.raise_level(level);
+                Ok(Effect::Changed(Outcome::Done))
+            }
+            Some(_) | None => Ok(Effect::Unchanged(Outcome::Done)),
+        }
+    }
+
+    /// Sets the cluster version, and converts the state for the features that are new with it.
+    pub(crate) fn raise_level(&mut self, level: ClusterVersion) {
+        let former = self.level();
+        let introduces = |feature| level.supports(feature) && !former.supports(feature);
         if introduces(Feature::StorageRole) {
             self.inherit_storage();
         }
         if introduces(Feature::StreamGrants) {
             self.grant_streams_in_use();
         }
-        match &mut self.cluster {
-            Some(cluster) if (cluster.level, cluster.held) != (Some(level), held) => {
-                cluster.level = Some(level);
-                cluster.held = held;
-                Ok(Effect::Changed(Outcome::Done))
-            }
-            Some(_) | None => Ok(Effect::Unchanged(Outcome::Done)),
+        if let Some(cluster) = &mut self.cluster {
+            cluster.level = Some(level);
         }
     }
 }

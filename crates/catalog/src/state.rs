@@ -176,13 +176,13 @@ impl Catalog {
     pub fn reset_cluster(&mut self, cluster: ClusterId, only: NodeRecord) {
         if let Some(identity) = &mut self.cluster {
             identity.id = cluster;
-            // Its only member runs this build.
-            identity.level = identity.level.max(Some(ClusterVersion::OLDEST));
         }
         let record = GroupRecord { founder: only.id, is_formed: false };
         self.groups = self.groups.keys().map(|group| (*group, record.clone())).collect();
         self.last_node = self.last_node.max(only.id);
         self.nodes = OrdMap::unit(only.id, Arc::new(only));
+        // Its only member runs this build.
+        self.raise_level(self.level().max(ClusterVersion::OLDEST));
         // The outcomes belong to requests of the old cluster.
         self.requests = OrdMap::new();
         self.request_order = Vector::new();

@@ -1,7 +1,9 @@
 //! Cluster versions and upgrades: the version that a command needs, and the one that all members support
 //! (docs/internals/design/consensus.md).
 
-use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, Feature, FunctionSpec, Label};
+use std::sync::Arc;
+
+use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, Label, NodeInfo};
 
 use crate::{Catalog, Command, NodeRecord};
 
@@ -11,11 +13,6 @@ impl Command {
     pub fn required_version(&self) -> ClusterVersion {
         match self {
             Self::SetLevel { level, .. } => *level,
-            Self::ClaimNamespace { .. } | Self::GrantStream { .. } => Feature::SafeDefaults.since(),
-            Self::PutFunction { spec, .. } => version_of_fields(spec),
-            Self::ApplyRelease(plan) => {
-                plan.content.functions.values().map(version_of_fields).fold(ClusterVersion::FIRST, Ord::max)
-            }
             Self::FormCluster { .. }
             | Self::AllocateNode { .. }
             | Self::UpdateNode { .. }
@@ -47,6 +44,10 @@ impl Command {
             | Self::EndEra { .. }
             | Self::ForgetApp { .. }
             | Self::SetWorkflow { .. }
+            | Self::PutFunction { .. }
+            | Self::ApplyRelease(_)
+            | Self::ClaimNamespace { .. }
+            | Self::GrantStream { .. }
             | Self::GrantHost { .. } => ClusterVersion::FIRST,
         }
     }
@@ -55,17 +56,6 @@ impl Command {
     pub const fn is_allowed_before_conversion(&self) -> bool {
         matches!(self, Self::RemoveNode { .. } | Self::AddToken { .. } | Self::RemoveToken { .. })
     }
-}
-
-/// The first cluster version whose builds drop no field of this spec.
-const fn version_of_fields(spec: &FunctionSpec) -> ClusterVersion {
-    let has_new_field = spec.process.scratch.is_some()
-        || spec.process.before_release.is_some()
-        || spec.pictures.is_some()
-        || !spec.asset_parts.is_empty()
-        || !spec.code_parts.is_empty()
-        || !spec.engine.is_snapshot();
-    if has_new_field { Feature::SafeDefaults.since() } else { ClusterVersion::FIRST }
 }
 
 impl Catalog {
@@ -139,8 +129,11 @@ impl Catalog {
         let running = |node: &NodeRecord| view.get(node.id).filter(|info| info.alive);
         let lacking = |version: ClusterVersion| {
             // An ephemeral node would return as a new one, which has to support the version.
-            let lacks =
-                |node: &NodeRecord| running(node).map_or(!node.roles.ephemeral, |info| info.levels.newest < version);
+            // An older build has not been stopped for the conversion, and its operator may be holding the version.
+            let blocks = |info: &Arc<NodeInfo>| {
+                info.levels.newest < version || (!self.is_converted() && info.levels.is_of_older_build())
+            };
+            let lacks = |node: &NodeRecord| running(node).map_or(!node.roles.ephemeral, blocks);
             self.nodes.values().filter(|node| lacks(node)).map(|node| node.name.clone()).collect::<Vec<_>>()
         };
 
@@ -159,12 +152,7 @@ impl Catalog {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::sync::Arc;
-
-    use onrush_types::{
-        ArtifactRef, ClusterId, ClusterVersionRange, Digest, FunctionName, NodeAddresses, NodeId, NodeInfo, RequestId,
-        Roles, RuntimeKind,
-    };
+    use onrush_types::{ClusterId, ClusterVersionRange, NodeAddresses, NodeId, RequestId, Roles};
 
     use super::*;
     use crate::Proposal;
@@ -192,7 +180,7 @@ pub(crate) mod tests {
         catalog
     }
 
-    /// A cluster view in which the nodes support these versions; 0 stands for a dead node.
+    /// A cluster view in which the nodes support these versions, and the ones before them; 0 stands for a dead node.
     pub(crate) fn view(newest: [u8; 3]) -> ClusterView {
         let address = ([127, 0, 0, 1], 1).into();
         let info = |(id, newest)| NodeInfo {
@@ -211,7 +199,10 @@ pub(crate) mod tests {
             disk_low: false,
             disk_bytes: 0,
             version: String::new(),
-            levels: ClusterVersionRange { oldest: ClusterVersion(1), newest: ClusterVersion(newest) },
+            levels: ClusterVersionRange {
+                oldest: ClusterVersion(u8::saturating_sub(newest, 1)),
+                newest: ClusterVersion(newest),
+            },
             lacks: Vec::new(),
         };
         let nodes = (1..).zip(newest).map(|node| (NodeId(node.0), Arc::new(info(node)))).collect();
@@ -229,41 +220,35 @@ pub(crate) mod tests {
     #[test]
     fn the_version_is_raised_to_what_every_member_supports() {
         let mut catalog = formed();
-        apply(&mut catalog, to(9)).unwrap();
-        assert_eq!(catalog.next_level(&view([9, 9, 0])), Ok(ClusterVersion(9)), "no node supports a newer one");
-        assert_eq!(catalog.next_level(&view([10, 9, 0])), held_back(&["b", "c"]));
-        assert_eq!(catalog.next_level(&view([11, 10, 12])), Ok(ClusterVersion(10)));
         apply(&mut catalog, to(10)).unwrap();
-        assert_eq!(catalog.next_level(&view([11, 10, 12])), held_back(&["b"]));
-        assert_eq!(catalog.next_level(&ClusterView::empty(NodeId(1))), Ok(ClusterVersion(10)));
+        assert_eq!(catalog.next_level(&view([10, 10, 0])), Ok(ClusterVersion(10)), "no node supports a newer one");
+        assert_eq!(catalog.next_level(&view([11, 10, 0])), held_back(&["b", "c"]));
+        assert_eq!(catalog.next_level(&view([12, 11, 13])), Ok(ClusterVersion(11)));
+        apply(&mut catalog, to(11)).unwrap();
+        assert_eq!(catalog.next_level(&view([12, 11, 13])), held_back(&["b"]));
+        assert_eq!(catalog.next_level(&ClusterView::empty(NodeId(1))), Ok(ClusterVersion(11)));
     }
 
     #[test]
-    fn an_old_cluster_goes_straight_to_the_oldest_supported_version_once_all_members_can() {
-        let mut catalog = formed();
-        apply(&mut catalog, to(7)).unwrap();
-        assert_eq!(catalog.next_level(&view([10, 8, 0])), held_back(&["b", "c"]));
-        assert!(catalog.check_converted(&view([10, 8, 0])).unwrap_err().contains("waits for b, c: start them"));
-        assert_eq!(catalog.next_level(&view([10, 10, 10])), Ok(ClusterVersion::OLDEST));
+    fn an_old_cluster_goes_straight_to_the_oldest_supported_version_once_all_members_run_this_build() {
+        for level in [7, 9] {
+            let mut catalog = formed();
+            apply(&mut catalog, to(level)).unwrap();
+            assert_eq!(catalog.next_level(&view([11, 10, 0])), held_back(&["b", "c"]));
+            assert!(catalog.check_converted(&view([11, 10, 0])).unwrap_err().contains("waits for b, c: start them"));
+            assert_eq!(catalog.next_level(&view([11, 11, 11])), Ok(ClusterVersion::OLDEST));
 
-        apply(&mut catalog, to(9)).unwrap();
-        assert_eq!(catalog.check_converted(&view([10, 10, 0])), Ok(()));
+            apply(&mut catalog, to(10)).unwrap();
+            assert_eq!(catalog.check_converted(&view([11, 10, 0])), Ok(()));
+        }
     }
 
     #[test]
-    fn a_new_field_waits_for_its_version_which_is_never_lowered() {
-        let mut spec = FunctionSpec::new(RuntimeKind::Process, ArtifactRef { digest: Digest([1; 32]), size: 1 });
-        spec.process.scratch = Some(vec![".".to_owned()]);
-        let put = Command::PutFunction { name: FunctionName::new(label("default"), label("f")), spec, expected: None };
+    fn the_version_is_never_lowered_or_raised_beyond_this_build() {
         let mut catalog = formed();
-        apply(&mut catalog, to(9)).unwrap();
-        let refusal = catalog.allows(&put).unwrap_err();
-        assert!(refusal.why.contains("level 10") && refusal.why.contains("cluster status"), "{refusal}");
-        assert!(catalog.allows(&Command::SetVoters { wanted: 3 }).is_ok() && catalog.allows(&to(10)).is_ok());
+        apply(&mut catalog, to(10)).unwrap();
+        assert!(catalog.allows(&Command::SetVoters { wanted: 3 }).is_ok() && catalog.allows(&to(11)).is_ok());
         assert!(catalog.allows(&to(ClusterVersion::NEWEST.0 + 1)).is_err(), "it would exclude every node");
-
-        apply(&mut catalog, to(10)).unwrap();
-        assert!(catalog.allows(&put).is_ok());
         assert_eq!(apply(&mut catalog, to(9)).unwrap_err().code, Code::Conflict);
     }
 }

@@ -72,14 +72,14 @@ pub(crate) mod tests {
     #[test]
     fn the_groups_have_the_voters_of_the_catalog_however_many_nodes_join() {
         for nodes in [3, 10, 60] {
-            let replicas = Placement { catalog: &catalog(nodes, 9), voters: &ids(&[1, 2, 3]) }.replicas();
+            let replicas = Placement { catalog: &catalog(nodes, 10), voters: &ids(&[1, 2, 3]) }.replicas();
             assert_eq!(replicas, [1, 2, 3].map(NodeId));
         }
     }
 
     #[test]
     fn a_single_voter_has_the_oldest_other_nodes_as_learners() {
-        let mut catalog = catalog(6, 9);
+        let mut catalog = catalog(6, 10);
         apply(&mut catalog, Command::RemoveNode { node: NodeId(1) });
         let target = Placement { catalog: &catalog, voters: &ids(&[5]) }.target(&ids(&[1, 5, 9])).unwrap();
         assert_eq!((target.nodes, target.eligible, target.voters), (ids(&[2, 3, 5]), ids(&[5]), 1));

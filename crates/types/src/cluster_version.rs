@@ -16,9 +16,9 @@ impl ClusterVersion {
     /// The version of a catalog that names none.
     pub const WITHOUT_VERSIONS: Self = Self(5);
     /// The oldest version that this build runs at. An older cluster converts itself to it after a full stop.
-    pub const OLDEST: Self = Self(9);
+    pub const OLDEST: Self = Self(10);
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
 
     /// Whether a cluster at this version may use a feature.
     pub const fn supports(self, feature: Feature) -> bool {
@@ -65,7 +65,7 @@ impl fmt::Display for ClusterVersion {
     }
 }
 
-/// The range of cluster versions that a node supports; written `9-10`.
+/// The range of cluster versions that a node supports; written `10-11`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterVersionRange {
     /// A cluster at an older version is converted after a full stop.
@@ -77,6 +77,11 @@ pub struct ClusterVersionRange {
 impl ClusterVersionRange {
     /// The range of this build.
     pub const SUPPORTED: Self = Self { oldest: ClusterVersion::OLDEST, newest: ClusterVersion::NEWEST };
+
+    /// Whether a node with this range would run an older cluster as it is, instead of converting it like this build.
+    pub fn is_of_older_build(self) -> bool {
+        self.oldest < ClusterVersion::OLDEST
+    }
 
     /// Why a node with this range cannot join a cluster at this version, and what to do about it.
     pub fn problem(self, cluster: ClusterVersion) -> Option<String> {

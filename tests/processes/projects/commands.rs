@@ -199,7 +199,7 @@ async fn a_command_cannot_lose_files_in_silence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn components_and_older_clusters_run_no_commands() {
+async fn components_and_scripts_run_no_commands() {
     let Some(cluster) = start(1, "").await else { return };
     cluster.deploy(0, "app", "hello", &[]).await;
     assert_failed(&run(&cluster, 0, "true").await, "is a component");
@@ -207,11 +207,6 @@ async fn components_and_older_clusters_run_no_commands() {
     let manifest = write_project(&cluster, "script", &[("onrush.toml", manifest)]).join("onrush.toml");
     let refused = cluster.onrush(0, &["up", "-f", manifest.to_str().unwrap()]).await;
     assert_failed(&refused, "before-release: is for programs");
-
-    let Some(old) = start(1, "[tune.consensus]\nhighest-level = 9\n").await else { return };
-    assert_failed(&deploy_server(&old, &["--before-release", "true"]).await, "needs cluster version 10");
-    deploy_server(&old, &[]).await.success();
-    assert_failed(&run(&old, 0, "true").await, "need cluster version 10");
 }
 
 #[tokio::test(flavor = "multi_thread")]

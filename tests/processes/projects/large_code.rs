@@ -10,7 +10,7 @@ use std::{
 use onrush_tests::{Cluster, process};
 use onrush_types::mix_bits;
 
-use super::{EXE, SERVER, evaluate, has_requirements, scratch::restart_at_newest_level, start, write_project};
+use super::{EXE, SERVER, evaluate, has_requirements, start, write_project};
 
 const READ_MODULE: &str = "result = open('node_modules/.bin/tool').read()[:5]";
 
@@ -101,16 +101,9 @@ async fn a_release_knows_that_a_package_in_parts_is_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_package_is_one_zip_until_all_nodes_can_read_parts() {
-    let Some(mut cluster) = start(1, "[tune.consensus]\nhighest-level = 9\n").await else { return };
+async fn a_package_in_parts_runs_after_a_restart() {
+    let Some(mut cluster) = start(1, "").await else { return };
     let project = write_server(&cluster);
-    deploy(&cluster, 0, "laptop").await;
-    assert_eq!(deploy(&cluster, 0, "laptop").await, 0.0);
-    edit_module(&project, "later");
-    assert!(deploy(&cluster, 0, "laptop").await > 4_000.0);
-
-    restart_at_newest_level(&mut cluster).await;
-    assert_eq!(evaluate(&cluster, READ_MODULE).await, "later");
     deploy(&cluster, 0, "laptop").await;
     edit_module(&project, "third");
     assert!(deploy(&cluster, 0, "laptop").await < 700.0);

@@ -1,11 +1,12 @@
 //! Files that would vanish: read-only packages, refused databases, and versions from before those rules.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use onrush_tests::{Cluster, cluster::TIMEOUT, process::Output, wait};
 use onrush_types::ClusterVersion;
 
-use super::{SERVER, evaluate, start, write_project};
+use super::{SERVER, evaluate, has_requirements, start, write_project};
+use crate::machines::released_cluster;
 
 const SAVE_NOTE: &str = "os.makedirs('data', exist_ok=True); result = open('data/note.txt', 'w').write('kept')";
 
@@ -62,23 +63,18 @@ async fn a_database_is_refused_unless_scratch_covers_it() {
     up(&cluster, setup, "scratch = ['.']").await.success();
 }
 
-pub(super) async fn restart_at_newest_level(cluster: &mut Cluster) {
-    assert_eq!(cluster.members[0].terminate().await, 0);
-    let config: &Path = &cluster.members[0].config;
-    fs::write(config, fs::read_to_string(config).unwrap().replace("highest-level = 9", "rise-after = '1ms'")).unwrap();
-    cluster.restart(0).await;
-    cluster.status_until(0, "the upgrade", TIMEOUT, |status| status["level"] == ClusterVersion::NEWEST.0).await;
-}
-
+/// The cluster ran 0.3.0, held at version 9, and its program opens a database at its start.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_version_from_before_the_upgrade_stays_writable_also_after_a_rollback() {
-    let Some(mut cluster) = start(1, "[tune.consensus]\nhighest-level = 9\n").await else { return };
-    let setup = "open('/tmp/old.db', 'w')";
-    up(&cluster, setup, "").await.success();
-    restart_at_newest_level(&mut cluster).await;
+    if !has_requirements() {
+        return;
+    }
+    let mut cluster = released_cluster("held-at-9-e55074fa", 1, "process-isolation = \"available\"\n").await;
+    cluster.start_all().await;
+    cluster.status_until(0, "the conversion", TIMEOUT, |status| status["level"] == ClusterVersion::OLDEST.0).await;
     assert_eq!(evaluate(&cluster, SAVE_NOTE).await, "4");
-    assert!(up(&cluster, setup, "").await.success().contains("unchanged"));
 
+    let setup = "open('/tmp/old.db', 'w')";
     for rollback in [&["rollback", "--app", "app"][..], &["rollback", "app"]] {
         assert_refused(&up(&cluster, setup, "timeout = '9s'").await, "/tmp/old.db");
         up(&cluster, "", "").await.success();

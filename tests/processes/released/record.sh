@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Lets a released build store a cluster for the tests of conversions, and packs its data directories.
-# usage: record.sh five-nodes|worker|full-group OLD_BINARY ARCHIVE
+# usage: record.sh five-nodes|worker|full-group|held-at-9 OLD_BINARY ARCHIVE
 set -euo pipefail
 
+here=$(realpath "$(dirname "$0")")
 scenario=$1 old=$(realpath "$2") archive=$(realpath "$3")
 work=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
@@ -45,6 +46,17 @@ case $scenario in
     put_early 3
     for number in {0..62}; do python3 -c "print('%08d' % $number * 131072, end='')" | put "keys/large/$number"; done
     ;;
+  held-at-9)
+    printf '[tune.consensus]\nhighest-level = 9\n' >node.toml
+    start 1 n1 --process-isolation available
+    mkdir app
+    # The server of the tests in projects.rs.
+    { echo "open('/tmp/old.db', 'w')"; sed -n '/^const SERVER/,/^"#;/{//!p}' "$here/../projects.rs"; } >app/server.py
+    printf "app = 'app'\n[function.app]\nruntime = 'python'\ncommand = 'python3 server.py'\ncontainer = true\n" \
+      >app/onrush.toml
+    "$old" --api http://127.0.0.1:21170 up -f app/onrush.toml
+    "$old" --api http://127.0.0.1:21170 cluster upgrade --hold
+    ;;
   *) exit 2 ;;
 esac
 
@@ -52,4 +64,4 @@ esac
 sleep 10
 jobs -p | xargs kill -KILL
 wait
-tar -c --owner 0 --group 0 --exclude 'LOG*' --exclude 'compiled' n[0-9] | xz >"$archive"
+tar -c --owner 0 --group 0 --exclude 'LOG*' --exclude 'compiled' --exclude 'programs*' n[0-9] | xz >"$archive"

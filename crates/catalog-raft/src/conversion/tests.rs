@@ -15,9 +15,16 @@ use tonic::{Request, Status};
 
 use super::*;
 
+#[derive(Debug, Clone, Copy)]
+enum Build {
+    Earlier,
+    Previous,
+    This,
+}
+
 struct Peer {
     cluster: ClusterId,
-    is_old: bool,
+    build: Build,
 }
 
 #[tonic::async_trait]
@@ -25,8 +32,10 @@ impl Join for Peer {
     async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
         let reply = HelloReply { cluster: write_cluster(self.cluster), name: "n1".to_owned(), ..HelloReply::default() };
         let mut response = Response::new(reply);
-        if !self.is_old {
-            mark_as_converting_build(&mut response);
+        match self.build {
+            Build::Earlier => {}
+            Build::Previous => drop(response.metadata_mut().insert(CONVERTS_KEY, MetadataValue::from_static("1"))),
+            Build::This => mark_as_converting_build(&mut response),
         }
         Ok(response)
     }
@@ -61,11 +70,15 @@ fn catalog(cluster: ClusterId, peer: String, level: u8) -> Catalog {
 async fn a_node_refuses_only_an_old_build_in_its_own_unconverted_cluster() {
     let network: Arc<dyn Network> = Arc::new(TokioNetwork);
     let own = ClusterId::new();
-    for (cluster, is_old, level, is_refused) in
-        [(own, true, 8, true), (own, false, 8, false), (own, true, 9, false), (ClusterId::new(), true, 8, false)]
-    {
-        let catalog = catalog(own, serve(Peer { cluster, is_old }).await, level);
+    for (cluster, build, level, is_refused) in [
+        (own, Build::Earlier, 8, true),
+        (own, Build::Previous, 9, true),
+        (own, Build::This, 9, false),
+        (own, Build::Previous, 10, false),
+        (ClusterId::new(), Build::Earlier, 8, false),
+    ] {
+        let catalog = catalog(own, serve(Peer { cluster, build }).await, level);
         let expected = is_refused.then(|| OldMember { name: "n1".to_owned(), level: ClusterVersion(level) });
-        assert_eq!(refuse_old_members(&catalog, &[], &network).await.err(), expected, "{is_old} {level}");
+        assert_eq!(refuse_old_members(&catalog, &[], &network).await.err(), expected, "{build:?} {level}");
     }
 }

@@ -87,9 +87,9 @@ fn a_token_for_ephemeral_nodes_never_leads_to_another_role() {
 #[test]
 fn a_dead_ephemeral_node_does_not_block_an_upgrade() {
     let mut catalog = formed();
-    for command in [RAISE, join("d", "worker,ephemeral", None)] {
+    for command in [Command::SetLevel { level: ClusterVersion(10), held: false }, join("d", "worker,ephemeral", None)] {
         apply(&mut catalog, command).unwrap();
     }
-    assert_eq!(catalog.next_level(&view([10, 10, 0])), Err(vec![label("c")]));
-    assert_eq!(catalog.next_level(&view([10, 10, 10])), Ok(ClusterVersion(10)));
+    assert_eq!(catalog.next_level(&view([11, 11, 0])), Err(vec![label("c")]));
+    assert_eq!(catalog.next_level(&view([11, 11, 11])), Ok(ClusterVersion(11)));
 }

@@ -42,7 +42,6 @@ fn a_namespace_belongs_to_its_first_application_until_that_is_forgotten() {
 #[test]
 fn applications_that_share_a_namespace_at_the_upgrade_all_own_it() {
     let mut catalog = at_version(formed(), 9);
-    assert!(catalog.allows(&claim("shop", false)).is_err() && catalog.allows(&grant("shop", true)).is_err());
     release(&mut catalog, plan(1, &["web"])).unwrap();
     release(&mut catalog, ReleasePlan { app: Some(label("blog")), ..plan(1, &["posts"]) }).unwrap();
 
@@ -99,4 +98,14 @@ fn the_upgrade_turns_triggers_into_grants_once() {
     release(&mut catalog, reading("shop", ">")).unwrap();
     commit(&mut catalog, grant("other", false)).unwrap();
     assert_eq!(at_version(catalog, 10).streams["ORDERS"], [label("shop")].into());
+}
+
+#[test]
+fn a_catalog_of_version_9_keeps_its_streams_when_it_is_restored() {
+    let mut catalog = at_version(formed(), 9);
+    commit(&mut catalog, Command::ApplyRelease(Box::new(reading("shop", "a")))).unwrap();
+    let only = NodeRecord::clone(catalog.nodes.values().next().unwrap());
+    catalog.reset_cluster(onrush_types::ClusterId::new(), only);
+    assert_eq!(catalog.level(), ClusterVersion::OLDEST);
+    assert!(catalog.streams["ORDERS"].contains(&label("shop")));
 }
