@@ -49,9 +49,6 @@ use crate::metrics::PurgeMetrics;
 /// How long each round of a purge waits for a node.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
-const NOT_SUPPORTED: &str = "nothing was purged: that needs cluster version 10, because nodes of release 0.2 do not \
-                             purge. Upgrade all nodes, then run `onrush cluster upgrade --finalize`";
-
 /// The purges of one node.
 pub struct Purges {
     /// `None` outside of a cluster.
@@ -127,7 +124,7 @@ impl Purges {
     /// Drops the selected entries of a namespace on all nodes.
     ///
     /// # Errors
-    /// The selection is invalid, or the cluster is not upgraded yet; nothing was dropped.
+    /// The selection is invalid; nothing was dropped.
     pub async fn purge(&self, namespace: &Label, selection: PurgeSelection) -> Result<PurgeOutcome, InvalidPurge> {
         self.purge_for_call(namespace, selection, None).await
     }
@@ -138,21 +135,12 @@ impl Purges {
         selection: PurgeSelection,
         call: Option<CallStart>,
     ) -> Result<PurgeOutcome, InvalidPurge> {
-        if !self.is_supported() {
-            return Err(InvalidPurge(NOT_SUPPORTED.to_owned()));
-        }
         Ok(self.purge_everywhere(namespace, selection.into_selectors()?, call).await)
     }
 
     /// Drops one response that a function has stored.
     pub(crate) async fn purge_entry(&self, function: &FunctionName, name: &EntryName, call: Option<CallStart>) {
-        if self.is_supported() {
-            self.purge_everywhere(&function.namespace, vec![Selector::for_entry(&function.name, name)], call).await;
-        }
-    }
-
-    fn is_supported(&self) -> bool {
-        self.cluster.as_ref().is_none_or(|cluster| cluster.peers.support_purges())
+        self.purge_everywhere(&function.namespace, vec![Selector::for_entry(&function.name, name)], call).await;
     }
 
     /// Increases with each purge that this node applies.

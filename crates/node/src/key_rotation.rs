@@ -17,7 +17,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use onrush_catalog::{Catalog, CatalogStore, Command, KeyRotation, NodeControl, Proposal, SecretRecord};
 use onrush_gateway::TicketContext;
 use onrush_trust::{PrivateNetwork, Secret, Vault};
-use onrush_types::{ClusterView, Code, CodedError, Feature, KeyId, NodeId, RequestId, Revision, SecretValue};
+use onrush_types::{ClusterView, Code, CodedError, KeyId, NodeId, RequestId, Revision, SecretValue};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -71,7 +71,7 @@ impl KeyRotator<'_> {
     /// Stores the keys of waiting rooms, which could not be derived from the new key.
     async fn keep_ticket_keys(&self) -> Result<(), CodedError> {
         let catalog = self.catalog();
-        let Some(cluster) = catalog.cluster.as_ref().filter(|_| catalog.level().supports(Feature::SafeDefaults)) else {
+        let Some(cluster) = &catalog.cluster else {
             return Ok(());
         };
         let vault = self.trust.vault();

@@ -8,7 +8,7 @@ use onrush_cache::{CacheParts, PeerState, PurgeCluster, PurgePeer, PurgePeers, P
 use onrush_catalog::Catalog;
 use onrush_progress::Progress;
 use onrush_proto::{peers::PeerChannels, purges::exchange_purges};
-use onrush_types::{ClusterView, Feature, NodeId};
+use onrush_types::{ClusterView, NodeId};
 use onrush_worker::Worker;
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
@@ -33,10 +33,6 @@ struct ClusterPeers {
 
 #[async_trait]
 impl PurgePeers for ClusterPeers {
-    fn support_purges(&self) -> bool {
-        self.catalog.borrow().level().supports(Feature::Purges)
-    }
-
     /// Gossip may lack a member that is down, and the catalog one that has just joined.
     fn list(&self) -> Vec<PurgePeer> {
         let catalog = Arc::clone(&self.catalog.borrow());

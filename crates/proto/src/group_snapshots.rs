@@ -61,7 +61,7 @@ impl GroupSnapshots for GroupSnapshotsService {
         check_identity(&request, self.cluster, self.me)?;
         let GroupSnapshotRequest { group, .. } = request.into_inner();
         let to_status = |error: StoreError| code_status(error.code(), error.to_string());
-        // Clients of cluster version 9 take a stream without a chunk for a damaged snapshot.
+        // Nodes of release 0.3.0 skip the first chunk.
         let parts = stream::iter([Ok(Bytes::new())]).chain(self.snapshots.read_parts(group).await.map_err(to_status)?);
         let chunks = parts.map_ok(|data| GroupSnapshotChunk { data, is_part: true }).map_err(to_status);
         Ok(Response::new(chunks.boxed()))

@@ -65,8 +65,8 @@ impl<S: StateMachine> RaftGroup<S> {
     }
 }
 
-/// The members that have the log, according to the `current` one of a group's replicas. If that is a follower, or a
-/// leader of the previous release, the applied entries of the replicas have to show it.
+/// The members that have the log, according to the `current` one of a group's replicas. If that is a follower, the
+/// applied entries of the replicas have to show it.
 pub fn reported_caught_up(current: &ReplicaReport, replicas: &BTreeMap<NodeId, &ReplicaReport>) -> BTreeSet<NodeId> {
     if !current.caught_up.is_empty() {
         return current.caught_up.clone();

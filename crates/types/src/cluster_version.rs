@@ -40,12 +40,6 @@ pub enum Feature {
     RouteOwnership,
     /// The catalog records which files of earlier versions a change of routes must not publish.
     WithheldFiles,
-    /// Read-only packages, owners of namespaces, and the other defaults that prevent loss and leaks.
-    SafeDefaults,
-    /// One-off commands in the sandbox of a program: `before-release` and `onrush run`.
-    Commands,
-    /// Purges of caches: their messages between nodes, and the file that records them.
-    Purges,
 }
 
 impl Feature {
@@ -54,7 +48,6 @@ impl Feature {
         ClusterVersion(match self {
             Self::StorageRole => 9,
             Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
-            Self::SafeDefaults | Self::Commands | Self::Purges => 10,
         })
     }
 }

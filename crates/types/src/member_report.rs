@@ -19,7 +19,7 @@ pub struct ReplicaReport {
     pub membership_index: u64,
     /// The index of the last applied log entry.
     pub applied_index: u64,
-    /// The members that have the log, with the leader. Only a leader knows them, and the previous release reports none.
+    /// The members that have the log, with the leader. Only a leader knows them.
     pub caught_up: BTreeSet<NodeId>,
     /// Why the replica has just refused the snapshot that it needs.
     pub snapshot_refusal: Option<String>,
@@ -36,7 +36,7 @@ pub struct MemberReport {
     pub running_calls: u64,
     /// How far the machine's clock is ahead of the cluster's time; negative if it is behind.
     pub clock_offset_ms: i64,
-    /// The node's tasks that make no progress. The previous release reports none.
+    /// The node's tasks that make no progress.
     pub stalls: Vec<Stall>,
 }
 

@@ -7,7 +7,7 @@ use std::{fmt, str::FromStr, time::Duration};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{ClusterVersion, Feature, Label, LabelError, Qualifier};
+use crate::{Label, LabelError, Qualifier};
 
 /// Maximum number of steps of a workflow.
 pub const STEPS_PER_WORKFLOW: usize = 100;
@@ -179,10 +179,10 @@ impl WorkflowSpec {
     /// The definition to store in place of `deployed`. Unchanged steps keep their rule, because their functions may
     /// rely on it.
     #[must_use]
-    pub fn replacing(&self, deployed: Option<&Self>, version: ClusterVersion) -> Self {
+    pub fn replacing(&self, deployed: Option<&Self>) -> Self {
         match deployed {
             Some(deployed) if deployed.steps == self.steps => deployed.clone(),
-            _ => Self { steps: self.steps.clone(), follows_types: version.supports(Feature::SafeDefaults) },
+            _ => Self { steps: self.steps.clone(), follows_types: true },
         }
     }
 
@@ -311,12 +311,12 @@ mod tests {
     fn only_new_steps_follow_content_types() {
         let stored = |text| WorkflowSpec::from(serde_json::from_str::<StoredWorkflow>(text).unwrap());
         let old = stored(r#"{"steps":["a"]}"#);
-        assert!(!old.replacing(Some(&old), ClusterVersion::NEWEST).follows_types);
-        assert!(stored(r#"{"steps":["b"]}"#).replacing(Some(&old), ClusterVersion::NEWEST).follows_types);
+        assert!(!old.replacing(Some(&old)).follows_types);
+        assert!(stored(r#"{"steps":["b"]}"#).replacing(Some(&old)).follows_types);
 
-        let encode = |version| json!(StoredWorkflow::from(&old.replacing(None, ClusterVersion(version))));
-        assert_eq!(encode(9), json!({ "steps": ["a"] }), "the previous build refuses other fields");
-        assert_eq!(encode(10), json!({ "steps": ["a"], "follows_types": true }));
+        let encode = |spec: &WorkflowSpec| json!(StoredWorkflow::from(spec));
+        assert_eq!(encode(&old), json!({ "steps": ["a"] }), "an unchanged workflow keeps its bytes");
+        assert_eq!(encode(&old.replacing(None)), json!({ "steps": ["a"], "follows_types": true }));
     }
 
     #[test]

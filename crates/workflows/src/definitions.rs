@@ -28,7 +28,7 @@ impl Workflows {
         let found = self.get(std::slice::from_ref(&key), Consistency::Fresh).await.map_err(to_coded_error)?;
         let entry = found.into_iter().next().flatten();
         let deployed = entry.as_ref().and_then(|entry| decode_spec(&entry.value).ok());
-        let spec = spec.replacing(deployed.as_ref(), self.parts.rules.catalog.borrow().level());
+        let spec = spec.replacing(deployed.as_ref());
         let value = encode(&StoredWorkflow::from(&spec));
 
         match entry {

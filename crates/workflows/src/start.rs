@@ -3,7 +3,7 @@
 use onrush_async_calls::{IdempotencyKey, record::StoredBody};
 use onrush_invoke::{Body, headers::depth::MAX_DEPTH};
 use onrush_kv::{Condition, Consistency, Entry, StoreError, Write};
-use onrush_types::{Code, CodedError, Digest, Feature, InvocationId, WorkflowName, WorkflowSpec};
+use onrush_types::{Code, CodedError, Digest, InvocationId, WorkflowName, WorkflowSpec};
 use sha2::{Digest as _, Sha256};
 use uuid::Builder;
 
@@ -66,15 +66,9 @@ impl Workflows {
             .map(|key| IdempotencyKey::new(&namespace, &["run", &workflow.to_string(), key], keep).of_caller(caller));
         calls.admit(&namespace, key.as_ref()).await?;
 
-        // Below cluster version 10, all callers share the id of a key.
+        // A run from before cluster version 10 may still be stored, under an id that all callers shared.
         let shared_id = idempotency_key.as_ref().map(|key| derive_id(&format!("{workflow}/{key}")));
-        let id = match shared_id {
-            Some(shared_id) if self.parts.rules.catalog.borrow().level().supports(Feature::SafeDefaults) => {
-                derive_id(&format!("{shared_id} {caller}"))
-            }
-            Some(shared_id) => shared_id,
-            None => InvocationId::new(),
-        };
+        let id = shared_id.map_or_else(InvocationId::new, |shared_id| derive_id(&format!("{shared_id} {caller}")));
         let input = StepData { content_type, body: self.store_body(&namespace, &spec.steps, body).await? };
         let digest = digest_of(&input.body);
         let run = Run::new(workflow, spec, digest, depth, self.now_ms());
@@ -83,7 +77,7 @@ impl Workflows {
         if let Some(key) = &key {
             writes.extend(calls.claim_key(key, id, &digest));
         }
-        if let Some(shared_id) = shared_id.filter(|shared_id| *shared_id != id) {
+        if let Some(shared_id) = shared_id {
             writes.push(Write { condition: Condition::Absent, ..delete(state_key(shared_id)) });
         }
 

@@ -111,7 +111,7 @@ impl Api {
         let newest = name.and_then(|name| catalog.apps.get(&name)).map_or(0, |app| app.release_number());
         for (name, spec) in &mut content.bindings.workflows {
             let deployed = catalog.workflows.get(&WorkflowName::new(namespace.clone(), name.clone()));
-            *spec = spec.replacing(deployed.map(Arc::as_ref), catalog.level());
+            *spec = spec.replacing(deployed.map(Arc::as_ref));
         }
         let plan = ReleasePlan {
             expected: expected.unwrap_or(newest),

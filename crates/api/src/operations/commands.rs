@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Catalog, FunctionVersion};
 use onrush_runtime::{CommandError, CommandEvent, CommandIo, CommandSpec};
-use onrush_types::{Code, Feature, FunctionName, RuntimeKind};
+use onrush_types::{Code, FunctionName, RuntimeKind};
 
 pub use self::workers::{CommandJob, CommandPeers};
 pub(crate) use self::{
@@ -123,11 +123,6 @@ impl Api {
 
 /// The newest version of a function that can run commands.
 fn find_program<'a>(catalog: &'a Catalog, name: &FunctionName) -> Result<&'a FunctionVersion, ApiError> {
-    if !catalog.level().supports(Feature::Commands) {
-        let needed = Feature::Commands.since();
-        let why = format!("commands need cluster version {needed}: `onrush cluster status` shows the older nodes");
-        return Err(ApiError::new(Code::Conflict, why));
-    }
     let latest = &catalog.functions.get(name).ok_or_else(|| no_function(name))?.latest;
     let kind = match latest.spec.runtime {
         RuntimeKind::Process => return Ok(latest),

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use onrush_catalog::Catalog;
 use onrush_invoke::Deadline;
 use onrush_sql::{Caller, Database, MigrationListener, Migrations, Migrator, SqlRequest, Statement};
-use onrush_types::{Code, DatabaseName, DatabaseSpec, Feature, Label};
+use onrush_types::{Code, DatabaseName, DatabaseSpec, Label};
 use tokio_util::sync::CancellationToken;
 
 use super::{Progress, WARNING_STEP, acquire_permit};
@@ -118,11 +118,6 @@ impl Api {
         is_dry_run: bool,
     ) -> Result<Vec<String>, ApiError> {
         let catalog = self.catalog(true).await?;
-        if !catalog.level().supports(Feature::SafeDefaults) {
-            let version = Feature::SafeDefaults.since();
-            let why = format!("--adopt needs cluster version {version}: `onrush cluster status` shows the older nodes");
-            return Err(ApiError::new(Code::Conflict, why));
-        }
         let database = choose_database(&catalog, name, spec.as_ref())?;
         let _permit = acquire_permit(&self.queries, "queries")?;
         Ok(Box::pin(self.migrator(&catalog, &database).adopt(files, through, is_dry_run)).await?)

@@ -25,7 +25,7 @@ impl Api {
     ) -> Result<bool, ApiError> {
         self.allow_workflow_change("workflow set", &name)?;
         if let Some(released) = self.find_released_workflow(&name).await? {
-            let spec = spec.replacing(Some(&released), self.parts.store.watch().borrow().level());
+            let spec = spec.replacing(Some(&released));
             let is_changed = *released != spec;
             return self.change_released_workflow(name, Some(spec)).await.map(|()| is_changed);
         }

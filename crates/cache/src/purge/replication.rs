@@ -47,9 +47,6 @@ pub struct PurgeCluster {
 /// The other nodes of a cluster.
 #[async_trait]
 pub trait PurgePeers: Send + Sync {
-    /// Whether the cluster's version has purges. Until then, none is taken, sent or written.
-    fn support_purges(&self) -> bool;
-
     /// All other members, dead or alive.
     fn list(&self) -> Vec<PurgePeer>;
 
@@ -157,7 +154,7 @@ impl Purges {
         loop {
             let peers = cluster.peers.list();
             self.forget_old(&peers);
-            let pulled = match choose_peer(&peers).filter(|_| self.is_supported()) {
+            let pulled = match choose_peer(&peers) {
                 Some(peer) => self.pull(cluster, peer).await,
                 None => Ok(()),
             };

@@ -116,7 +116,7 @@ impl Purges {
     /// # Errors
     /// The disk's.
     pub async fn save(&self) -> io::Result<()> {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| self.is_supported()) else { return Ok(()) };
+        let Some(cluster) = &self.cluster else { return Ok(()) };
         let wanted = self.position();
         let mut saved = Arc::clone(&self.saved).lock_owned().await;
         let (position, state) = {

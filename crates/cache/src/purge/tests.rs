@@ -23,7 +23,6 @@ struct Network {
     cut_off: Mutex<Vec<u64>>,
     /// Nodes that are known to be cut off.
     unreachable: Mutex<Vec<u64>>,
-    is_before_upgrade: AtomicBool,
     elapsed_ms: AtomicU64,
 }
 
@@ -40,10 +39,6 @@ struct Link {
 
 #[async_trait]
 impl PurgePeers for Link {
-    fn support_purges(&self) -> bool {
-        !self.network.is_before_upgrade.load(Ordering::Relaxed)
-    }
-
     fn list(&self) -> Vec<PurgePeer> {
         let describe = |id| {
             let is_running = self.network.running.lock().contains_key(&id);
@@ -55,7 +50,6 @@ impl PurgePeers for Link {
     }
 
     async fn send(&self, to: NodeId, message: Bytes) -> Result<Bytes, String> {
-        assert!(self.support_purges());
         let is_cut_off = self.network.cut_off.lock().iter().any(|id| [self.me, to.0].contains(id));
         if is_cut_off {
             return std::future::pending().await;
@@ -243,28 +237,6 @@ async fn a_node_that_cannot_know_what_it_missed_drops_everything() {
         sleep(CATCH_UP).await;
         assert_eq!(cluster.entries(2).is_empty(), fault != "none", "{fault}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_is_purged_sent_or_written_before_the_cluster_is_upgraded() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut cluster = TestCluster { network: Arc::default(), disks: Default::default(), tasks: BTreeMap::new(), dir };
-    cluster.network.is_before_upgrade.store(true, Ordering::Relaxed);
-    for id in 0..3 {
-        cluster.launch(id).await;
-    }
-    sleep(CATCH_UP).await;
-    let entry = watch(&cluster.node(1), "shop/a");
-    let selection = PurgeSelection { urls: vec!["/a".to_owned()], ..PurgeSelection::default() };
-    let refusal = cluster.node(0).purge(&label("shop"), selection).await.unwrap_err();
-    assert!(refusal.to_string().contains("cluster version 10"));
-    assert!(!cluster.file(0).try_exists().unwrap());
-
-    cluster.network.is_before_upgrade.store(false, Ordering::Relaxed);
-    sleep(CATCH_UP).await;
-    assert!(!entry.is_purged(), "the upgrade empties no cache");
-    assert!(purge(&cluster.node(0), "shop/a").await.unconfirmed.is_empty());
-    assert!(entry.is_purged());
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_kv::KeySpace;
-use onrush_types::{ClusterVersion, ClusterView, Feature, NodeId};
+use onrush_types::{ClusterView, NodeId};
 
 use super::HostedGroup;
 use crate::HostContext;
@@ -26,15 +26,11 @@ pub(super) fn first_disk_bytes(state: &KeySpace, context: &HostContext) -> u64 {
     if state.revision > 0 || state.is_on_disk() {
         return 0;
     }
-    let level = context.catalog.borrow().level();
     let voters = Arc::clone(&context.voters.borrow());
-    disk_bytes_of_new_group(level, &voters, &context.view.borrow())
+    disk_bytes_of_new_group(&voters, &context.view.borrow())
 }
 
-fn disk_bytes_of_new_group(level: ClusterVersion, voters: &BTreeSet<NodeId>, view: &ClusterView) -> u64 {
-    if !level.supports(Feature::SafeDefaults) {
-        return 0;
-    }
+fn disk_bytes_of_new_group(voters: &BTreeSet<NodeId>, view: &ClusterView) -> u64 {
     let sizes = voters.iter().filter_map(|id| view.get(*id)).map(|node| node.disk_bytes);
     sizes.filter(|bytes| *bytes > 0).min().unwrap_or(1)
 }
@@ -84,12 +80,12 @@ mod tests {
     }
 
     #[test]
-    fn from_version_10_a_new_group_starts_on_disk_whatever_is_known_of_the_voters() {
+    fn a_new_group_starts_on_disk_whatever_is_known_of_the_voters() {
         let mut view = ClusterView::empty(NodeId(1));
         view.nodes.extend([node(1, 1_000, true), node(2, 0, false)]);
-        for (level, voter, expected) in [(9, 1, 0), (10, 1, 1_000), (10, 2, 1)] {
+        for (voter, expected) in [(1, 1_000), (2, 1)] {
             let voters = [voter, 3].map(NodeId).into();
-            assert_eq!(disk_bytes_of_new_group(ClusterVersion(level), &voters, &view), expected, "{level} {voter}");
+            assert_eq!(disk_bytes_of_new_group(&voters, &view), expected, "{voter}");
         }
     }
 
