@@ -12,8 +12,7 @@ pub struct SiteOptions {
     pub html_handling: HtmlHandling,
     /// Patterns of paths that go to the function even if a file exists. `!` marks an exception.
     pub function_first: Vec<String>,
-    /// Whether the function also gets a browser's navigation to a path without a file, in place of `not_found`. Needs
-    /// cluster version 10.
+    /// Whether the function also gets a browser's navigation to a path without a file, in place of `not_found`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub function_gets_navigations: bool,
 }

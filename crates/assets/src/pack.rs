@@ -48,7 +48,7 @@ pub struct SiteSource {
     pub headers: String,
     /// The text of `_redirects`.
     pub redirects: String,
-    /// What was left out, and must not be served from other versions either. Needs cluster version 10.
+    /// What was left out, and must not be served from other versions either.
     pub ignored: Vec<IgnoreFile>,
     /// Within [`MAX_FILES`] and [`MAX_SITE_BYTES`], in a stable order.
     pub files: Vec<SourceFile>,
@@ -142,18 +142,6 @@ impl SitePlan {
         Site::new(rules.clone(), &paths, Vec::new())?.check_destinations()?;
 
         Ok(Self { rules, parts: split_files(&files), files })
-    }
-
-    /// Whether the site needs cluster version 10, unless it is [downgraded](Self::downgrade).
-    pub fn uses_new_format(&self) -> bool {
-        self.parts.len() > 1 || !self.rules.ignored.is_empty()
-    }
-
-    /// For cluster version 9: a single archive, without the ignore rules.
-    pub fn downgrade(&mut self) {
-        self.rules.ignored.clear();
-        self.parts.clear();
-        self.parts.push(0..self.files.len());
     }
 
     /// Those of `known` that the site would use.

@@ -151,7 +151,7 @@ impl LocalArtifact {
         self.id.size > MIN_SPLIT_BYTES
     }
 
-    /// The same bundle in parts, which needs cluster version 10.
+    /// The same bundle in parts.
     pub fn split_bundle(self) -> Self {
         let ArtifactContent::Memory(bytes) = &self.content else { return self };
         let parts = bundle_split::split(bytes.clone()).into_iter().map(Self::in_memory).collect();

@@ -133,7 +133,7 @@ impl PackageFiles {
         self.pack_with(LocalCache::of_user("packages", CACHE_BYTES), |files| vec![files])
     }
 
-    /// Several zips and their index, which needs cluster version 10.
+    /// Several zips and their index.
     ///
     /// # Errors
     /// As [`Self::pack`].

@@ -37,25 +37,6 @@ async fn a_changed_file_is_written_and_loaded_with_its_part_alone() {
     assert_eq!(site.store.reads.load(Ordering::SeqCst), 5, "two trailers, two indexes and the new content");
 }
 
-#[tokio::test]
-async fn an_old_cluster_gets_one_archive_whose_key_includes_its_rules() {
-    let folder = tempfile::tempdir().unwrap();
-    let pack = |further: &[&str], known: &KnownArchives| {
-        let mut plan = plan_large_site(further, folder.path());
-        assert!(plan.uses_new_format());
-        plan.downgrade();
-        plan.pack(known, &|_, _| {}).unwrap()
-    };
-    let first = pack(&[".assetsignore=*.md"], &KnownArchives::new());
-    let text = String::from_utf8_lossy(&read_archive(&first.written[0])).into_owned();
-    assert!(first.written.len() == 1 && !text.contains("parts") && !text.contains("ignored"));
-    assert!(pack(&[], &first.known).written.is_empty());
-
-    let mut site = Fixture::new(&["/a"], "{}");
-    site.deploy_packed(&pack(&["_redirects=/a /b"], &first.known));
-    site.expect(&[("/a", "302 /b"), ("/599.txt", "200 /599.txt")]).await;
-}
-
 #[test]
 fn a_file_that_changes_after_it_was_hashed_is_refused() {
     for content in ["new", "", "ol"] {

@@ -42,7 +42,7 @@ pub(super) async fn run(context: &CommandContext, args: &BackupArgs) -> Result<(
 
     let name = if is_stdout { "standard output".to_owned() } else { args.file.display().to_string() };
     let progress = ProgressReporter::new(context.format);
-    let download = Download { pieces: pieces.into_inner(), name: &name, needs_objects: !args.no_objects, progress };
+    let download = Download { pieces: pieces.into_inner(), name: &name, progress };
     let summary = if is_stdout {
         download.write_stream(io::stdout().as_fd().try_clone_to_owned().map(File::from)).await?
     } else if fs::metadata(&args.file).is_ok_and(|found| !found.is_file()) {
@@ -52,7 +52,7 @@ pub(super) async fn run(context: &CommandContext, args: &BackupArgs) -> Result<(
         download.replace_file(&args.file).await?
     };
 
-    let manifest = summary.manifest.clone().unwrap_or_else(|| manifest_of_older_build(args.objects));
+    let manifest = summary.manifest.clone().ok_or_else(|| CliError::internal("the node has sent no manifest"))?;
     let result = describe(args, &name, &summary, &manifest, context.format)?;
     if context.format == OutputFormat::Table {
         print_omissions(&manifest);
@@ -69,7 +69,6 @@ struct Download<'a> {
     pieces: Streaming<BackupPiece>,
     /// Where it is written, for messages.
     name: &'a str,
-    needs_objects: bool,
     progress: ProgressReporter,
 }
 
@@ -104,21 +103,8 @@ impl Download<'_> {
             }
             archive.append(&piece.data).map_err(|error| self.failed(error))?;
         }
-        let summary = archive.finish().map_err(|error| self.failed(error))?;
-
-        let lacks_objects = |found: &BackupManifest| found.coverage == ObjectCoverage::Nothing && found.objects > 0;
-        if self.needs_objects && summary.manifest.as_ref().is_some_and(lacks_objects) {
-            let why = "the node runs the previous release, which has left out the objects: add --objects";
-            return Err(CliError::bad_request(why.to_owned()));
-        }
-        Ok(summary)
+        archive.finish().map_err(|error| self.failed(error))
     }
-}
-
-/// Describes a backup of a build that wrote no manifest.
-pub(super) fn manifest_of_older_build(has_objects: bool) -> BackupManifest {
-    let coverage = if has_objects { ObjectCoverage::Content } else { ObjectCoverage::Nothing };
-    BackupManifest { coverage, ..BackupManifest::default() }
 }
 
 pub(super) fn print_omissions(manifest: &BackupManifest) {
@@ -148,8 +134,7 @@ fn describe(
         parts.push("all asynchronous calls and workflows".to_owned());
     }
     match manifest.coverage {
-        ObjectCoverage::Content if summary.manifest.is_some() => parts.push(format!("{} objects", manifest.objects)),
-        ObjectCoverage::Content => parts.push(format!("{objects} objects")),
+        ObjectCoverage::Content => parts.push(format!("{} objects", manifest.objects)),
         ObjectCoverage::Names => parts.push(format!("the names of {} objects", manifest.objects)),
         ObjectCoverage::Nothing => {}
     }

@@ -2,17 +2,13 @@
 
 mod migration_folder; // finds and reads the files
 
-use std::{
-    collections::BTreeMap,
-    io::{self, IsTerminal as _, Read as _},
-};
+use std::io::{self, IsTerminal as _, Read as _};
 
 use http::{Method, header::CONTENT_TYPE};
 use onrush_api::views::{DatabaseView, MigratedView};
 use onrush_project::manifest::{Manifest, ManifestDatabase};
 use onrush_proto::v1::ReleaseDatabase;
-use onrush_sql::Migrations;
-use onrush_types::{Code, DatabaseName, Feature, Label, SecretName, decode_text};
+use onrush_types::{Code, DatabaseName, Label, SecretName, decode_text};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -38,36 +34,17 @@ pub(super) async fn run(context: &CommandContext, command: &DbCommand) -> Result
 /// Reads the migrations of a manifest's database. Under `onrush dev`, it also provides for a missing secret.
 pub(super) async fn prepare_database(
     context: &CommandContext,
-    client: &ApiClient,
     manifest: &Manifest,
     name: &DatabaseName,
     database: &ManifestDatabase,
 ) -> Result<ReleaseDatabase, CliError> {
     let folder = database.migrations.as_ref().map(|folder| manifest.directory.join(folder));
     let migrations = folder.map(|folder| migration_folder::read_migrations(&folder)).transpose()?.unwrap_or_default();
-    let migrations = adapt_to_cluster(client, migrations).await?;
     if let Some(port) = context.connection.loopback_port() {
         dev::request_database(port, &SecretName::new(name.namespace.clone(), database.spec.secret.clone())).await?;
     }
     let secret = database.spec.secret.to_string();
     Ok(ReleaseDatabase { name: name.name.to_string(), secret, connections: database.spec.connections, migrations })
-}
-
-/// Nodes before cluster version 10 run all SQL that they get, also what undoes a migration.
-async fn adapt_to_cluster(
-    client: &ApiClient,
-    files: BTreeMap<String, String>,
-) -> Result<BTreeMap<String, String>, CliError> {
-    let needed = Feature::SafeDefaults.since();
-    if files.is_empty() || client.brief_status().await?.level >= u32::from(needed.0) {
-        return Ok(files);
-    }
-    let migrations = Migrations::new(files).map_err(|error| CliError::new(error.code, error.why))?;
-    migrations.for_version_9().ok_or_else(|| {
-        let why =
-            format!("these migrations need cluster version {needed}: `onrush cluster status` shows the older nodes");
-        CliError::new(Code::Conflict, why)
-    })
 }
 
 /// A result with rows as arrays, and values as `psql` prints them.
@@ -116,8 +93,7 @@ async fn migrate(context: &CommandContext, args: &DbMigrateArgs) -> Result<(), C
             CliError::bad_request(format!("the manifest has no table [database.{}] with `migrations`", name.name))
         })?;
     let client = context.connect().await?;
-    let ReleaseDatabase { secret, migrations, .. } =
-        prepare_database(context, &client, &manifest, &name, database).await?;
+    let ReleaseDatabase { secret, migrations, .. } = prepare_database(context, &manifest, &name, database).await?;
 
     let mut document = json!({ "secret": secret, "migrations": migrations, "dry_run": args.dry_run });
     if let Some(through) = &args.adopt {

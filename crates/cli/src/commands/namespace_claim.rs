@@ -61,8 +61,8 @@ impl NamespaceClaim {
             (Err(CliError::Failed { code: Code::Conflict, message }), Some(advice)) => {
                 Err(CliError::new(Code::Conflict, format!("{message}\n{advice}\nNothing was changed")))
             }
-            // A node of the previous release has no claims, and a token that may not deploy replaces nothing.
-            (Ok(_) | Err(CliError::Failed { code: Code::NotFound | Code::Forbidden, .. }), _) => Ok(()),
+            // A token that may not deploy replaces nothing.
+            (Ok(_) | Err(CliError::Failed { code: Code::Forbidden, .. }), _) => Ok(()),
             (Err(error), _) => Err(error),
         }
     }

@@ -9,14 +9,15 @@ use std::{
 };
 
 use onrush_node::recovery::{
-    BackupManifest, BackupRestore, CATALOG, MANIFEST, OBJECTS, RestoreOptions, RestoreReport, SharedKeys,
+    BackupManifest, BackupRestore, CATALOG, MANIFEST, OBJECTS, ObjectCoverage, RestoreOptions, RestoreReport,
+    SharedKeys,
 };
 use onrush_proto::catalog::decode_catalog;
 use serde_json::json;
 use zip::{ZipArchive, result::ZipError};
 
 use super::{
-    backup::{manifest_of_older_build, print_omissions},
+    backup::print_omissions,
     recover::{describe_new_cluster, describe_takeover, new_cluster_document, print_lost_secrets},
 };
 use crate::{
@@ -68,7 +69,9 @@ pub(super) fn run(args: &RestoreArgs, format: OutputFormat) -> Result<(), CliErr
     }
 
     progress.start_step("writing the keys and calls".to_owned());
-    let manifest = manifest.unwrap_or_else(|| manifest_of_older_build(has_objects));
+    // Backups of the first releases have no manifest.
+    let coverage = if has_objects { ObjectCoverage::Content } else { ObjectCoverage::Nothing };
+    let manifest = manifest.unwrap_or_else(|| BackupManifest { coverage, ..BackupManifest::default() });
     let report = restore.finish(catalog, &manifest)?;
     progress.finish();
     match format {

@@ -44,7 +44,7 @@ pub(super) async fn run(context: &CommandContext, args: &RunArgs) -> Result<(), 
     let request = http::Request::post(format!("/v1/namespaces/{}/functions/{}/run", name.namespace, name.name));
     let request = request.header(CONTENT_TYPE, "application/json").body(stream_input(output::to_json_line(&document)?));
     let request = request.map_err(|error| CliError::internal(error.to_string()))?;
-    let response = client.send(request).await.map_err(|error| explain_old_node(error.into()))?;
+    let response = client.send(request).await?;
 
     // The default action would leave the terminal raw.
     let mut terminate = signal(SignalKind::terminate())?;
@@ -58,13 +58,6 @@ pub(super) async fn run(context: &CommandContext, args: &RunArgs) -> Result<(), 
         Err(CliError::OutputClosed) => exit(BROKEN_PIPE),
         Err(error) => Err(error),
     }
-}
-
-fn explain_old_node(error: CliError) -> CliError {
-    if !error.message().starts_with("unknown path") {
-        return error;
-    }
-    CliError::new(Code::Conflict, "commands need cluster version 10: `onrush cluster status` shows the older nodes")
 }
 
 /// None unless both input and output are a terminal: a pseudo-terminal would change the bytes of a pipe.

@@ -92,19 +92,6 @@ impl Migrations {
         Ok(Self { tool, files: entries.into_iter().map(Migration::new).collect() })
     }
 
-    /// The files as nodes of cluster version 9 expect them, which run all that they get, in the order of the names.
-    /// None if the result would differ from that of this version.
-    pub fn for_version_9(&self) -> Option<BTreeMap<String, String>> {
-        let pending = self.pending(&Checksums::new(), false).ok()?;
-        let is_in_order = pending.is_sorted_by_key(|file| sort_key(&file.migration.name));
-        let texts = pending.iter().map(|PendingMigration { migration, up, .. }| {
-            let text = migration.former_text.clone()?;
-            let is_same = hash(&text) == migration.checksum && split_script(&text).len() == split_script(&up.sql).len();
-            is_same.then(|| (migration.name.clone(), text))
-        });
-        texts.collect::<Option<_>>().filter(|_| is_in_order)
-    }
-
     /// Whether there is no file to apply.
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()

@@ -26,7 +26,6 @@ pub(super) struct ArchiveSummary {
     /// Files with the content of objects. Equal objects share one.
     pub(super) objects: u64,
     pub(super) bytes: u64,
-    /// None from a node with an older build.
     pub(super) manifest: Option<BackupManifest>,
 }
 
@@ -74,7 +73,7 @@ impl<W: Write + Seek> Archive<W> {
         Ok(self.summary)
     }
 
-    /// Nodes with an older build send a damaged file without noticing it.
+    /// Checks the content against the digest in its name.
     fn verify_current_file(&mut self) -> io::Result<()> {
         let actual = Digest(std::mem::take(&mut self.hasher).finalize().into());
         let file = &self.current_file;

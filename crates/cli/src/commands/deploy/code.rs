@@ -16,8 +16,7 @@ use onrush_project::{
 };
 use onrush_proto::v1::{DescribePlatformRequest, Platform};
 use onrush_types::{
-    ArtifactRef, Code, Feature, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind,
-    RuntimeName,
+    ArtifactRef, Code, FunctionName, FunctionSettings, FunctionSpec, Language, ManagedRuntime, RuntimeKind, RuntimeName,
 };
 use serde::Serialize;
 
@@ -62,8 +61,8 @@ fn find_cached<T: Clone>(cache: &[(SourceKey, T)], key: &SourceKey) -> Option<T>
     cache.iter().find(|(known, _)| known == key).map(|(_, value)| value.clone())
 }
 
-/// Large code is split into parts, if all nodes can read them.
-async fn pack_code(context: &CommandContext, key: &SourceKey, command: &str) -> Result<LocalArtifact, CliError> {
+/// Large code is split into parts.
+fn pack_code(key: &SourceKey, command: &str) -> Result<LocalArtifact, CliError> {
     let path = key.path.as_path();
     let report = &output::print_note;
     let files = match (key.runtime.kind(), key.adapter) {
@@ -71,11 +70,7 @@ async fn pack_code(context: &CommandContext, key: &SourceKey, command: &str) -> 
         (RuntimeKind::Wasm, _) => return Ok(artifact::read(path)?),
         (RuntimeKind::Js, _) => {
             let bundle = artifact::bundle(path, &key.bundle, report)?;
-            return Ok(if bundle.is_large() && supports_parts(context).await? {
-                bundle.split_bundle()
-            } else {
-                bundle
-            });
+            return Ok(if bundle.is_large() { bundle.split_bundle() } else { bundle });
         }
         (RuntimeKind::Process, Some(adapter)) => adapter.list_package(path, command, report)?,
         (RuntimeKind::Process, None) if path.is_dir() => PackageFiles::list(path, key.needs_bootstrap, report)?,
@@ -84,11 +79,7 @@ async fn pack_code(context: &CommandContext, key: &SourceKey, command: &str) -> 
     if key.runtime.managed().is_some_and(|managed| managed.language == Language::Node) {
         node_modules::check(path, report)?;
     }
-    Ok(if files.is_large() && supports_parts(context).await? { files.pack_in_parts()? } else { files.pack()? })
-}
-
-pub(super) async fn supports_parts(context: &CommandContext) -> Result<bool, CliError> {
-    Ok(describe_platform(context, None).await?.level >= u32::from(Feature::SafeDefaults.since().0))
+    Ok(if files.is_large() { files.pack_in_parts()? } else { files.pack()? })
 }
 
 /// A function to deploy.
@@ -187,7 +178,7 @@ impl FunctionToDeploy {
         let code = match find_cached(&cache.code, &key) {
             Some(code) => code,
             None => {
-                let code = pack_code(context, &key, settings.command.as_deref().unwrap_or_default()).await?;
+                let code = pack_code(&key, settings.command.as_deref().unwrap_or_default())?;
                 check_size_of_parts(context, &name, code.parts.iter().map(|part| part.id).collect()).await?;
                 cache.code.push((key.clone(), code.clone()));
                 code
@@ -288,25 +279,6 @@ impl FunctionToDeploy {
         has_files.then(|| PackageListing { function: self.name.name.to_string(), files, dependencies, assets })
     }
 
-    /// An older node would drop these settings, and deploy the rest.
-    async fn check_cluster_version(&self, client: &ApiClient) -> Result<(), CliError> {
-        let key = match &self.spec {
-            spec if !spec.engine.is_snapshot() => "engine = \"v8\"",
-            spec if spec.pictures.is_some() => "`pictures`",
-            spec if spec.process.before_release.is_some() => "`before-release`",
-            _ => return Ok(()),
-        };
-        let needed = Feature::SafeDefaults.since();
-        if client.brief_status().await?.level >= u32::from(needed.0) {
-            return Ok(());
-        }
-        let why = format!(
-            "{}: {key} needs cluster version {needed}: `onrush cluster status` shows the older nodes",
-            self.name
-        );
-        Err(CliError::new(onrush_types::Code::Conflict, why))
-    }
-
     /// Uploads what is not in `uploaded`, and adds it there.
     pub(super) async fn upload(
         &self,
@@ -314,7 +286,6 @@ impl FunctionToDeploy {
         progress: &ProgressReporter,
         uploaded: &mut Vec<ArtifactRef>,
     ) -> Result<(), CliError> {
-        self.check_cluster_version(client).await?;
         let name = self.name.to_string();
         if let Some(site) = &self.site {
             upload_site(client, &name, site, progress, uploaded).await?;

@@ -87,7 +87,7 @@ pub(super) async fn run(
     let mut request = ReleaseAppRequest {
         prune: flags.prune,
         expected_release: flags.baseline.and_then(|baseline| baseline.release).filter(|_| only.is_none()),
-        databases: prepare_databases(context, client, manifest, &functions, only).await.map_err(note_no_change)?,
+        databases: prepare_databases(context, manifest, &functions, only).await.map_err(note_no_change)?,
         ..build_request(manifest, &namespace, &functions, only)?
     };
 
@@ -158,7 +158,6 @@ fn withhold_migrations(request: &mut ReleaseAppRequest, planned: &ReleaseDone) {
 /// The manifest's databases or, for a single function, the ones that it lists.
 async fn prepare_databases(
     context: &CommandContext,
-    client: &ApiClient,
     manifest: &Manifest,
     functions: &[FunctionToDeploy],
     only: Option<&str>,
@@ -168,7 +167,7 @@ async fn prepare_databases(
     let mut databases = Vec::new();
     for (name, database) in manifest.databases.iter().filter(|(name, _)| only.is_none() || is_listed(name)) {
         let name = DatabaseName::new(namespace.clone(), name.clone());
-        databases.push(Box::pin(db::prepare_database(context, client, manifest, &name, database)).await?);
+        databases.push(Box::pin(db::prepare_database(context, manifest, &name, database)).await?);
     }
     Ok(databases)
 }

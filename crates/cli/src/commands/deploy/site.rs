@@ -7,12 +7,9 @@ use onrush_project::{
     manifest::AssetFolder,
     package::{assets::PackedSite, framework_site},
 };
-use onrush_types::{ArtifactRef, Code};
+use onrush_types::ArtifactRef;
 
-use super::{
-    code::supports_parts,
-    upload::{find_missing, upload_stream},
-};
+use super::upload::{find_missing, upload_stream};
 use crate::{client::ApiClient, commands::CommandContext, error::CliError, output, progress::ProgressReporter};
 
 /// `code` is the function's own source.
@@ -21,17 +18,7 @@ pub(super) async fn read_site(
     folder: &AssetFolder,
     code: Option<&Path>,
 ) -> Result<PackedSite, CliError> {
-    let mut site = framework_site::list(folder, code, &output::print_note)?.plan()?;
-    let gives_navigations = folder.options.function_gets_navigations;
-    if (site.plan.uses_new_format() || gives_navigations) && !supports_parts(context).await? {
-        if gives_navigations {
-            let why = "assets: `function-gets-navigations`, which Wrangler's compatibility dates before 2025-04-01 \
-                       imply, needs cluster version 10; finish the upgrade of the cluster";
-            return Err(CliError::new(Code::Conflict, why));
-        }
-        site.plan.downgrade();
-    }
-
+    let site = framework_site::list(folder, code, &output::print_note)?.plan()?;
     let mut missing = site.list_unchanged();
     if !missing.is_empty() {
         missing = find_missing(&context.connect().await?, &missing).await?;

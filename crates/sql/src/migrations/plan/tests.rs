@@ -55,14 +55,3 @@ fn adoption_takes_a_name_or_a_path_and_includes_files_that_cannot_run() {
     }
     assert!(files.through("c").is_err());
 }
-
-#[test]
-fn older_nodes_get_only_what_they_run_correctly() {
-    let files = migrations(&[("1_a.sql", "-- +goose Up\na;\n-- +goose Down\nx;"), ("README.md", "")]);
-    assert_eq!(files.for_version_9(), Some([("1_a.sql".to_owned(), "-- +goose Up\na;\n".to_owned())].into()));
-    for text in
-        [TWO_SECTIONS, "-- +migrate Up\na;\n-- +migrate Down x\nx;", "-- +migrate Down x\nx;\n-- +migrate Up\na;"]
-    {
-        assert_eq!(migrations(&[("1_a.sql", text)]).for_version_9(), None, "{text}");
-    }
-}
