@@ -66,6 +66,7 @@ pub fn node_info(id: u64) -> NodeInfo {
         disk_full: false,
         disk_low: false,
         disk_bytes: 0,
+        behind_at: None,
         version: String::new(),
         levels: ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -198,6 +198,7 @@ pub(crate) mod tests {
             disk_full: false,
             disk_low: false,
             disk_bytes: 0,
+            behind_at: None,
             version: String::new(),
             levels: ClusterVersionRange {
                 oldest: ClusterVersion(u8::saturating_sub(newest, 1)),

@@ -73,6 +73,7 @@ pub fn node(id: u64) -> NodeInfo {
         disk_full: false,
         disk_low: false,
         disk_bytes: 0,
+        behind_at: None,
         version: "0.0.0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -15,7 +15,7 @@ use std::{
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, spawn_chitchat};
 use onrush_seams::{DatagramSocket, Network};
 use onrush_system::LogLimit;
-use onrush_types::{ClusterId, ClusterView, NodeAddresses, NodeId, NodeInfo};
+use onrush_types::{ClusterId, ClusterView, NodeAddresses, NodeId, NodeInfo, ReplicaPositions, Revision};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -25,6 +25,7 @@ use crate::{
     Config, GossipError, NodeMetadata,
     membership_view::{DeadNodes, Incarnation, LocalNode, MembershipView, build_view},
     node_metadata::{encode_metadata, gossip_name},
+    positions,
     transport::{PROTOCOL, SeamTransport},
 };
 
@@ -166,6 +167,17 @@ impl GossipHandle {
     /// Announces the size of this node's disk.
     pub fn set_disk_bytes(&self, disk_bytes: u64) {
         self.inner.update_own(|own| own.disk_bytes = disk_bytes);
+    }
+
+    /// Tells the other nodes that this one is behind in the catalog, with the revision that it has, or no longer.
+    pub fn set_behind_at(&self, revision: Option<Revision>) {
+        self.inner.update_own(|own| own.behind_at = revision);
+    }
+
+    /// Publishes how far this node's replicas are, and returns the same for the other live nodes. Call it on gossip's
+    /// own thread: it takes gossip's lock.
+    pub async fn exchange_positions(&self, own: &ReplicaPositions) -> BTreeMap<NodeId, ReplicaPositions> {
+        self.inner.chitchat.with_chitchat(|gossip| positions::exchange(gossip, self.inner.id, own)).await
     }
 
     /// Tells the other nodes that this one has new addresses.

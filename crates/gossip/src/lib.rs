@@ -16,6 +16,7 @@ mod gossip_handle; // joins, publishes the view, leaves
 mod membership_view; // gossip state -> view (pure)
 mod node_metadata; // a node's metadata as keys and values (pure)
 mod pieces; // large frames without IP fragments (pure)
+mod positions; // how far the replicas of each node are
 mod transport; // chitchat's sockets over the network seam
 
 pub use self::{

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, str::FromStr};
 
-use onrush_types::{ClusterVersionRange, IsolationLayer, Label, NodeAddresses, NodeId, NodeInfo, Roles};
+use onrush_types::{ClusterVersionRange, IsolationLayer, Label, NodeAddresses, NodeId, NodeInfo, Revision, Roles};
 
 /// What this node tells the others about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +53,8 @@ const DISK_FULL: &str = "full";
 const DISK_LOW: &str = "low";
 /// The size of the disk in bytes. Missing while it is unknown.
 const DISK_SIZE: &str = "disk-size";
+/// The revision of the catalog while the node is behind. Otherwise empty or missing.
+const BEHIND_AT: &str = "behind-at";
 /// Three digits, each `0` or `1`: ready, draining, left.
 pub(crate) const STATE: &str = "state";
 
@@ -108,6 +110,7 @@ impl NodeMetadata {
             disk_full: false,
             disk_low: false,
             disk_bytes: 0,
+            behind_at: None,
             version: self.version.clone(),
             levels: self.levels,
             lacks: self.lacks.clone(),
@@ -120,7 +123,7 @@ pub(crate) fn gossip_name(id: NodeId) -> String {
     format!("n{id}")
 }
 
-fn parse_gossip_name(name: &str) -> Option<NodeId> {
+pub(crate) fn parse_gossip_name(name: &str) -> Option<NodeId> {
     let id = NodeId::from_str(name.strip_prefix('n')?).ok()?;
     // Only the canonical spelling, so that two names never mean the same node; 0 is not a valid id.
     (id.0 > 0 && gossip_name(id) == name).then_some(id)
@@ -154,6 +157,7 @@ pub(crate) fn encode_metadata(info: &NodeInfo, left: bool) -> Vec<(String, Strin
         pairs.push((ALL_ROLES, info.roles.to_string()));
     }
     pairs.extend((info.disk_bytes > 0).then(|| (DISK_SIZE, info.disk_bytes.to_string())));
+    pairs.push((BEHIND_AT, info.behind_at.map(|revision| revision.0.to_string()).unwrap_or_default()));
     pairs.extend(info.zone.clone().map(|zone| (ZONE, zone)));
     let lacks: Vec<_> = info.lacks.iter().map(|layer| layer.name()).collect();
     pairs.extend(Some((LACKS, lacks.join(","))).filter(|_| !lacks.is_empty()));
@@ -211,6 +215,7 @@ pub(crate) fn parse_metadata(
         disk_full: metadata.value(DISK) == Some(DISK_FULL),
         disk_low: matches!(metadata.value(DISK), Some(DISK_FULL | DISK_LOW)),
         disk_bytes: metadata.value(DISK_SIZE).and_then(|bytes| bytes.parse().ok()).unwrap_or_default(),
+        behind_at: metadata.value(BEHIND_AT).and_then(|revision| revision.parse().ok()).map(Revision),
         version: text(VERSION)?.to_owned(),
         levels: text(LEVELS).and_then(|levels| levels.parse().map_err(|_| invalid(LEVELS, levels)))?,
         // Unknown layers are skipped: a newer node may know more of them than this one.
@@ -283,6 +288,8 @@ pub(crate) mod tests {
         }
         let info =
             NodeInfo { zone: None, lacks: Vec::new(), disk_full: true, disk_low: true, disk_bytes: 9, ..node_info(7) };
+        assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
+        let info = NodeInfo { behind_at: Some(Revision(4)), ..node_info(7) };
         assert_eq!(parse_metadata("n7", 1, true, &metadata(&info)), Ok(info));
         let info = NodeInfo { roles: Roles::EPHEMERAL, ..node_info(7) };
         assert_eq!(metadata(&info)[ROLES], "gateway,worker");

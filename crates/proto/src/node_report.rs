@@ -70,6 +70,10 @@ pub(crate) fn encode_member_report(report: MemberReport) -> wire::MemberReport {
             applied_index: replica.applied_index,
             caught_up: replica.caught_up.iter().map(|node| node.0).collect(),
             snapshot_refusal: replica.snapshot_refusal,
+            term: replica.term,
+            behind: replica.is_behind,
+            cut_off: replica.is_cut_off,
+            slow_write_ms: replica.slow_write_ms,
         }
     };
     let encode_stall = |Stall { task, seconds, error, remedy }| wire::Stall { task, seconds, error, remedy };
@@ -94,6 +98,10 @@ pub(crate) fn decode_member_report(report: wire::MemberReport) -> MemberReport {
             applied_index: replica.applied_index,
             caught_up: replica.caught_up.into_iter().map(NodeId).collect(),
             snapshot_refusal: replica.snapshot_refusal,
+            term: replica.term,
+            is_behind: replica.behind,
+            is_cut_off: replica.cut_off,
+            slow_write_ms: replica.slow_write_ms,
         }
     };
     let decode_stall = |wire::Stall { task, seconds, error, remedy }| Stall { task, seconds, error, remedy };

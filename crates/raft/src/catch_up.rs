@@ -2,7 +2,7 @@
 //! answers heartbeats, but cannot acknowledge a write.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
@@ -10,7 +10,7 @@ use onrush_types::{NodeId, ReplicaReport};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{GroupConfig, RaftGroup, StateMachine, raft_types::RaftMetrics};
+use crate::{GroupConfig, RaftGroup, StateMachine, delayed_index::DelayedIndex, raft_types::RaftMetrics};
 
 /// A member must have all entries that the leader had applied this many membership intervals ago.
 const CAUGHT_UP_ROUNDS: u32 = 8;
@@ -20,25 +20,15 @@ const REFUSAL_LIFETIME: Duration = Duration::from_secs(6);
 
 #[derive(Default)]
 pub(crate) struct CatchUp {
-    /// As the leader: recent samples of the applied index, the oldest first.
-    applied: Mutex<VecDeque<(Instant, u64)>>,
+    /// As the leader: the applied index.
+    applied: Mutex<DelayedIndex>,
     /// As a follower: the latest refusal of a snapshot.
     refusal: Mutex<Option<(Instant, String)>>,
 }
 
 impl CatchUp {
-    /// Records the applied index, and returns its value of `age` ago, or the oldest known value.
-    fn sample_applied(&self, index: u64, age: Duration) -> u64 {
-        let mut samples = self.applied.lock();
-        samples.push_back((Instant::now(), index));
-        while samples.get(1).is_some_and(|(taken, _)| taken.elapsed() >= age) {
-            samples.pop_front();
-        }
-        samples.front().map_or(index, |(_, earlier)| *earlier)
-    }
-
     pub(crate) fn forget_samples(&self) {
-        self.applied.lock().clear();
+        *self.applied.lock() = DelayedIndex::default();
     }
 
     pub(crate) fn record_refusal(&self, why: &str) {
@@ -57,7 +47,7 @@ impl<S: StateMachine> RaftGroup<S> {
     pub(crate) fn find_caught_up(&self, metrics: &RaftMetrics) -> BTreeSet<NodeId> {
         let Some(followers) = &metrics.replication else { return BTreeSet::new() };
         let applied = metrics.last_applied.map_or(0, |id| id.index);
-        let earlier = self.catch_up.sample_applied(applied, self.config.membership_interval * CAUGHT_UP_ROUNDS);
+        let earlier = self.catch_up.applied.lock().sample(applied, self.config.membership_interval * CAUGHT_UP_ROUNDS);
         let required = earlier.max(applied.saturating_sub(self.config.caught_up_lag));
 
         let caught_up = followers.iter().filter(|(_, matched)| matched.is_some_and(|id| id.index >= required));

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, OnceLock, Weak,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize},
     },
 };
 
@@ -23,6 +23,7 @@ use crate::{
     Departure, GroupConfig, GroupError, PeerNetwork, ReplicaProgress, RollbackDetector, StartError, StateMachine,
     campaign_block::CampaignBlocks,
     catch_up::CatchUp,
+    lag::LagDetector,
     linearizable_read::ReadQueues,
     log_compaction::SentSnapshots,
     peer_client::PeerClients,
@@ -30,7 +31,7 @@ use crate::{
     raft_types::{LogId, RaftHandle},
     reachability::Reachability,
     rollback::PeerPromises,
-    storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot, TableStore},
+    storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot, TableStore, WriteLatency},
 };
 
 /// Capacity for appends from the leader that openraft has not taken yet. The leader sends one at a time, and again
@@ -67,6 +68,7 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) snapshot: Arc<StoredSnapshot>,
     pub(crate) log_size: LogSize,
+    pub(crate) write_latency: WriteLatency,
     /// Tells whether the storage is still open.
     open_rows: Weak<dyn RowStore>,
     /// When this node last left the group and deleted its state.
@@ -79,6 +81,7 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) leader_commit: AtomicU64,
     pub(crate) campaign_blocks: CampaignBlocks,
     pub(crate) catch_up: CatchUp,
+    pub(crate) lag: LagDetector,
     pub(crate) progress: ReplicaProgress,
     /// Has a further reference for each table that is being received.
     pub(crate) receiving: Arc<()>,
@@ -121,6 +124,7 @@ impl<S: StateMachine> RaftGroup<S> {
         let position = storage.position().await.map_err(StartError)?;
         let Storage { mut log, state, bulk_worker, view, applied, departure } = storage;
         let log_size = log.size();
+        let write_latency = log.write_latency();
         let open_rows = log.open_rows();
         log.purge_only_applied(applied.clone());
         let view_sender = state.view_sender();
@@ -140,6 +144,7 @@ impl<S: StateMachine> RaftGroup<S> {
             applied,
             snapshot,
             log_size,
+            write_latency,
             open_rows,
             departure,
             is_handing_over: AtomicBool::new(false),
@@ -149,6 +154,7 @@ impl<S: StateMachine> RaftGroup<S> {
             leader_commit: AtomicU64::default(),
             campaign_blocks: CampaignBlocks::default(),
             catch_up: CatchUp::default(),
+            lag: LagDetector::default(),
             progress,
             receiving: Arc::default(),
             bulk_worker,
@@ -240,12 +246,6 @@ impl<S: StateMachine> RaftGroup<S> {
     /// The index of the last applied entry.
     pub fn applied_index(&self) -> u64 {
         *self.applied.borrow()
-    }
-
-    /// Whether this node follows a leader that is far ahead, so that a read or a proposal here would wait for long.
-    pub fn is_far_behind(&self) -> bool {
-        let lag = self.leader_commit.load(Ordering::Relaxed).saturating_sub(self.applied_index());
-        Arc::strong_count(&self.receiving) > 1 || (lag > self.config.caught_up_lag && self.has_quorum())
     }
 
     /// The size of the latest snapshot, 0 before the first, and of the log that follows it.

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_types::{NodeId, ReplicaReport};
+use onrush_types::{NodeId, ReplicaReport, to_millis};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -135,6 +135,10 @@ impl<S: StateMachine> RaftGroup<S> {
             applied_index: self.applied_index(),
             caught_up: self.find_caught_up(&metrics),
             snapshot_refusal: self.catch_up.recent_refusal(),
+            term: metrics.current_term,
+            is_behind: self.is_behind(),
+            is_cut_off: self.is_cut_off(),
+            slow_write_ms: self.write_latency.find_slow().map(to_millis),
         }
     }
 

@@ -14,6 +14,7 @@ mod catch_up; // which members have the log
 mod config;
 #[cfg(any(test, feature = "test-util"))]
 pub mod counter; // an example state machine
+mod delayed_index; // the value that an index had some time ago
 mod departure; // when a former member may delete its state
 mod election; // a voter that refuses a candidate for its shorter log campaigns itself
 mod error; // encodings, proposals, groups
@@ -22,6 +23,7 @@ mod forwarding; // proposals and reads through the leader on another node
 pub mod fuzzing; // entry points for fuzzing
 mod group; // one group on this node: start, run, shut down
 mod handover; // leadership transfer
+mod lag; // whether this replica is behind, or cut off from its leader
 mod leadership; // who leads, and whether there is a quorum
 mod linearizable_read; // read index: confirmations shared by all waiting reads
 mod log_compaction; // when to build a snapshot, and how much of the log to keep

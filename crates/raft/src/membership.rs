@@ -10,7 +10,7 @@
 //!   its replacement. The number of voters falls only if a voter was removed from the cluster, if there are more than
 //!   wanted, or if drained voters are so many that the group would stop with them.
 //! - Voters are spread over zones. A healthy voter gives way only to a node in a zone with fewer voters.
-//! - A leader never demotes itself, and a leader that drains hands over before any other change.
+//! - A leader never demotes itself, and a leader that drains, lags or is slow hands over before any other change.
 //! - A change is not begun unless a majority of its new voters counts: it could never be completed.
 
 use std::{
@@ -30,6 +30,8 @@ pub struct Liveness {
     pub alive: BTreeSet<NodeId>,
     /// The nodes whose replicas are about to stop, for a moment or for good. They should not lead.
     pub draining: BTreeSet<NodeId>,
+    /// The nodes that should lead instead of this one, which is behind or slow. Usually empty.
+    pub better_leaders: BTreeSet<NodeId>,
 }
 
 impl Liveness {
@@ -38,6 +40,7 @@ impl Liveness {
         Self {
             alive: view.alive().filter(|node| !node.disk_full).map(|node| node.id).collect(),
             draining: view.alive().filter(|node| node.draining || node.disk_full).map(|node| node.id).collect(),
+            better_leaders: BTreeSet::new(),
         }
     }
 
@@ -151,6 +154,9 @@ pub(crate) fn next_change(now: &MembershipSituation<'_>) -> Option<MembershipCha
     if now.liveness.draining.contains(&now.leader)
         && let Some(handover) = now.hand_over_to(voters)
     {
+        return Some(handover);
+    }
+    if let Some(handover) = now.hand_over_to(voters.intersection(&now.liveness.better_leaders)) {
         return Some(handover);
     }
 

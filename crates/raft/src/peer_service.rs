@@ -259,6 +259,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         let request = AppendRequest::<S>::from_message(request)?;
         self.check_leader(&request.vote)?;
         self.leader_commit.store(request.leader_commit.map_or(0, |id| id.index), Ordering::Relaxed);
+        self.lag.record_append();
         let leader = NodeId(request.vote.leader_id.node_id);
         self.promises.record(leader, LogPosition::of_append(&request));
         let leader_unreachable = self.reachability.is_unreachable(leader);

@@ -21,6 +21,9 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many failed pings in a row, a leader counts as unreachable.
 const MAX_FAILED_PINGS: u32 = 3;
 
+/// Learners ping only in groups with at most this many members. All nodes of a cluster are members of its catalog.
+const MAX_PINGING_MEMBERS: usize = 16;
+
 #[derive(Default)]
 pub(crate) struct Reachability {
     /// As a follower: the leader that this node cannot reach.
@@ -54,14 +57,19 @@ impl Reachability {
 }
 
 impl<S: StateMachine> RaftGroup<S> {
-    /// Pings the leader while this node votes and gets its heartbeats.
+    /// The leader whose heartbeats arrive here, while this node's requests do not reach it.
+    pub fn unreachable_leader(&self) -> Option<NodeId> {
+        self.leader().filter(|leader| self.reachability.is_unreachable(*leader))
+    }
+
+    /// Pings the leader while this node gets its heartbeats.
     pub(crate) async fn watch_leader(&self) -> Infallible {
         let mut previous_leader = None;
         let mut failures = 0;
         loop {
             sleep(PING_INTERVAL).await;
             let leader = match self.leadership() {
-                Leadership::Follower(leader) if self.has_quorum() && self.is_voter(self.member.node) => Some(leader),
+                Leadership::Follower(leader) if self.has_quorum() && self.should_ping() => Some(leader),
                 _ => None,
             };
             if leader != previous_leader {
@@ -77,6 +85,11 @@ impl<S: StateMachine> RaftGroup<S> {
             }
             *self.reachability.unreachable_leader.lock() = leader.filter(|_| failures >= MAX_FAILED_PINGS);
         }
+    }
+
+    fn should_ping(&self) -> bool {
+        let members = self.raft.metrics().borrow().membership_config.membership().nodes().count();
+        members <= MAX_PINGING_MEMBERS || self.is_voter(self.member.node)
     }
 
     async fn ping(&self, leader: NodeId) -> bool {

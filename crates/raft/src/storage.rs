@@ -42,6 +42,7 @@ mod stored_snapshot; // the snapshot that is kept, and when the next one is due
 mod table_files; // the interface to tables, and how one replaces another
 #[cfg_attr(not(feature = "rocksdb"), allow(dead_code, reason = "only files encode it"))]
 mod watermark; // how far the log must reach
+mod write_latency; // how long appends take
 
 use std::sync::Arc;
 
@@ -62,6 +63,7 @@ pub(crate) use self::{
     state_store::StateStore,
     stored_snapshot::StoredSnapshot,
     table_files::{TableStore, TableVersion, append_rows},
+    write_latency::WriteLatency,
 };
 #[cfg(feature = "rocksdb")]
 pub use self::{

@@ -1,6 +1,9 @@
 //! Three nodes with a replicated counter over a network in memory: elections, restarts, snapshots, and a second group.
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs, reason = "a test")]
 
+#[path = "group/lag.rs"]
+mod lag;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -32,6 +35,7 @@ struct MemoryNetwork {
     services: Arc<Mutex<BTreeMap<NodeId, Routes>>>,
     round_trip: Duration,
     draining: Arc<Mutex<BTreeSet<NodeId>>>,
+    better_leaders: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Nodes that get no requests, while their own are answered.
     firewalled: Arc<Mutex<BTreeSet<NodeId>>>,
     /// The wanted members; nodes 1 to 3 if there are none.
@@ -55,7 +59,8 @@ impl PeerNetwork for MemoryNetwork {
 
 impl MemoryNetwork {
     fn liveness(&self) -> Liveness {
-        Liveness { alive: self.services.lock().keys().copied().collect(), draining: self.draining.lock().clone() }
+        let alive = self.services.lock().keys().copied().collect();
+        Liveness { alive, draining: self.draining.lock().clone(), better_leaders: self.better_leaders.lock().clone() }
     }
 
     fn target(&self) -> MembershipTarget {

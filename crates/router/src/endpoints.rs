@@ -106,6 +106,7 @@ mod tests {
             disk_full: false,
             disk_low: false,
             disk_bytes: 0,
+            behind_at: None,
             version: String::new(),
             levels: onrush_types::ClusterVersionRange::SUPPORTED,
             lacks: Vec::new(),

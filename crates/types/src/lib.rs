@@ -24,6 +24,7 @@ mod millis;
 mod name;
 mod node;
 mod rate;
+mod replica_position;
 mod roles;
 mod route;
 mod secret;
@@ -62,6 +63,7 @@ pub use self::{
     name::{ACME_NAMESPACE, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Qualifier, RefError},
     node::{ClusterView, NodeAddresses, NodeInfo},
     rate::{Rate, RateError},
+    replica_position::{ReplicaPosition, ReplicaPositions},
     roles::{Roles, StorageRole},
     route::{
         PathSegment, RESERVED_PATHS, ROUTE_METHODS, RouteConflict, RouteFilter, RouteName, RouteProblem, RouteSpec,

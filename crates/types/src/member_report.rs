@@ -23,6 +23,14 @@ pub struct ReplicaReport {
     pub caught_up: BTreeSet<NodeId>,
     /// Why the replica has just refused the snapshot that it needs.
     pub snapshot_refusal: Option<String>,
+    /// The replica's term. The previous release reports 0.
+    pub term: u64,
+    /// Whether the replica lacks an entry that others have had for a few seconds.
+    pub is_behind: bool,
+    /// Whether the group has a leader that the replica does not hear or cannot reach.
+    pub is_cut_off: bool,
+    /// How long a write to its log takes, while its disk is slow.
+    pub slow_write_ms: Option<u64>,
 }
 
 /// What a node knows about itself. Unlike gossip, it is current when it arrives.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterVersionRange, IsolationLayer, Label, NodeId, Roles};
+use crate::{ClusterVersionRange, IsolationLayer, Label, NodeId, Revision, Roles};
 
 /// The addresses under which other nodes and clients reach a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -48,6 +48,8 @@ pub struct NodeInfo {
     pub disk_low: bool,
     /// The size of the disk with its data directory; 0 if it is unknown.
     pub disk_bytes: u64,
+    /// The revision of its catalog, while the node is behind in the catalog.
+    pub behind_at: Option<Revision>,
     /// The version of its onrush build.
     pub version: String,
     /// The cluster versions that it supports.

@@ -299,6 +299,7 @@ fn node_info(id: NodeId, me: &NodeRegistration, generation: u64, config: &Config
         disk_full: false,
         disk_low: false,
         disk_bytes: 1 << 30,
+        behind_at: None,
         version: "0".to_owned(),
         levels: config.supported_versions(),
         lacks: Vec::new(),

@@ -263,6 +263,7 @@ fn info(id: NodeId, peer: SocketAddr) -> NodeInfo {
         disk_full: false,
         disk_low: false,
         disk_bytes: 0,
+        behind_at: None,
         version: "0".to_owned(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -374,6 +374,7 @@ impl TestGateway {
                 disk_full: false,
                 disk_low: false,
                 disk_bytes: 0,
+                behind_at: None,
                 version: String::new(),
                 levels: onrush_types::ClusterVersionRange::SUPPORTED,
                 lacks: Vec::new(),

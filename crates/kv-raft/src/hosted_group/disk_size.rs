@@ -72,6 +72,7 @@ mod tests {
             disk_full: false,
             disk_low,
             disk_bytes,
+            behind_at: None,
             version: "0".to_owned(),
             levels: ClusterVersionRange::SUPPORTED,
             lacks: Vec::new(),

@@ -86,6 +86,7 @@ impl<S: StateMachine> RaftGroup<S> {
         if voters.first().is_some_and(|voters| self.reachability.is_unreachable_for_most(voters)) {
             liveness.draining.insert(self.member.node);
         }
+        liveness.better_leaders = self.find_better_leaders(&liveness.better_leaders);
         let now = Instant::now();
         let caught_up = self.find_caught_up(&metrics);
         let counted = members.iter().copied().filter(|node| liveness.counts(*node, &caught_up)).collect();

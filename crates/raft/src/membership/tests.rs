@@ -41,7 +41,7 @@ impl TestGroup {
             target,
             voters: vec![ids(voters)],
             leader: NodeId(1),
-            liveness: Liveness { alive: members.clone(), draining: BTreeSet::new() },
+            liveness: Liveness { alive: members.clone(), ..Liveness::default() },
             caught_up: members.clone(),
             members,
             long_dead: BTreeSet::new(),

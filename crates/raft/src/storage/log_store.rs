@@ -16,7 +16,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use super::{
-    LogSize,
+    LogSize, WriteLatency,
     disk::{Disk, Durability, RowChange, RowStore, Table},
     error::StorageFault,
     io_worker::IoWorker,
@@ -57,6 +57,7 @@ pub(crate) struct LogStore<S: StateMachine> {
     reader: LogReader<S>,
     written: WrittenLog,
     size: LogSize,
+    latency: WriteLatency,
     /// The last applied index, if purging waits for it.
     applied: Option<watch::Receiver<u64>>,
 }
@@ -92,12 +93,17 @@ impl<S: StateMachine> LogStore<S> {
     ) -> Self {
         let recent = RecentEntries::new(max_read);
         let reader = LogReader { disk: disk.clone(), worker: readers, max_read, recent };
-        Self { disk, writer, reader, written, size, applied: None }
+        Self { disk, writer, reader, written, size, latency: WriteLatency::default(), applied: None }
     }
 
     /// The size of this log, from now on.
     pub(crate) fn size(&self) -> LogSize {
         self.size.clone()
+    }
+
+    /// How long appends to this log take, from now on.
+    pub(crate) fn write_latency(&self) -> WriteLatency {
+        self.latency.clone()
     }
 
     /// Can be upgraded for as long as any part of the storage has the disk open.
@@ -159,7 +165,7 @@ impl<S: StateMachine> LogStore<S> {
             disk.files.write_watermark(&watermark, Durability::Ordered)?;
             Ok((next, recent))
         };
-        let (written, recent) = self.writer.run(write).await?;
+        let (written, recent) = self.latency.measure(self.writer.run(write)).await?;
         self.written = written;
         recent.iter().for_each(|sized| self.size.append(sized.entry.log_id.index, sized.bytes));
         self.reader.recent.append(recent);

@@ -149,6 +149,7 @@ fn info(id: u64) -> Arc<NodeInfo> {
         disk_full: false,
         disk_low: false,
         disk_bytes: 0,
+        behind_at: None,
         version: String::new(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

@@ -300,6 +300,7 @@ async fn a_functions_cap_is_divided_over_the_nodes_that_serve() {
         disk_full: false,
         disk_low: false,
         disk_bytes: 0,
+        behind_at: None,
         version: String::new(),
         levels: onrush_types::ClusterVersionRange::SUPPORTED,
         lacks: Vec::new(),

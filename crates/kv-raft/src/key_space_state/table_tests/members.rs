@@ -63,7 +63,7 @@ async fn start_on(disk: MemoryDisk, node: u64, network: &MemoryNetwork, write_ti
         let eligible: BTreeSet<_> = if nodes.len() == 3 { nodes.clone() } else { [NodeId(1)].into() };
         Some(MembershipTarget { nodes, voters: eligible.len(), eligible, ..MembershipTarget::default() })
     };
-    let liveness = move || Liveness { alive: nodes(&for_liveness), draining: BTreeSet::new() };
+    let liveness = move || Liveness { alive: nodes(&for_liveness), ..Liveness::default() };
     tokio::spawn(Arc::clone(&group).maintain_membership(target, liveness, CancellationToken::new()));
     let running = tokio::spawn(Arc::clone(&group).run(CancellationToken::new()));
     Member { group, disk, running }
