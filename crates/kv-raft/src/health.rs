@@ -1,5 +1,6 @@
 //! The health of all groups, and which nodes their quorums depend on, from the reports of the nodes.
 
+mod lag_warnings; // replicas that are behind, cut off or slow
 mod observed_group; // one group, as the reports show it
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +9,7 @@ use onrush_catalog::{ClusterHealth, NodeHealth};
 use onrush_raft::{GroupId, Liveness};
 use onrush_types::{MemberReport, NodeId, ReplicaReport};
 
-use self::observed_group::ObservedGroup;
+use self::{lag_warnings::describe_lag, observed_group::ObservedGroup};
 use crate::{GroupHost, placement::Placement};
 
 /// The nodes that have responded, with their reports.
@@ -19,8 +20,11 @@ impl GroupHost {
     pub fn assess(&self, reports: &MemberReports) -> ClusterHealth {
         let view = self.context.view.borrow().clone();
         let full_disks = view.alive().filter(|node| node.disk_full).map(|node| node.id).collect();
-        self.context
-            .with_placement(|placement| ObservedCluster { placement, reports, full_disks: &full_disks }.assess())
+        self.context.with_placement(|placement| {
+            let mut health = ObservedCluster { placement, reports, full_disks: &full_disks }.assess();
+            health.warnings.extend(describe_lag(placement.catalog, &view, reports));
+            health
+        })
     }
 
     /// Whether this node leads a group, or the `catalog`, in which another voter can take over now.
@@ -56,6 +60,7 @@ impl<'a> ObservedCluster<'a> {
         Liveness {
             alive: self.reports.keys().copied().filter(|node| !self.full_disks.contains(node)).collect(),
             draining: self.draining().union(self.full_disks).copied().collect(),
+            ..Liveness::default()
         }
     }
 

@@ -34,8 +34,12 @@ pub(super) struct ObservedGroup<'a> {
 impl<'a> ObservedGroup<'a> {
     pub(super) fn new(id: GroupId, cluster: &'a ObservedCluster<'a>) -> Self {
         let replicas = cluster.replicas_of(id);
+        // A leader whose disk hangs still reports the quorum of its last term. The previous release reports no term.
+        let term = replicas.values().filter(|replica| replica.has_quorum).map(|replica| replica.term).max();
+        let has_quorum =
+            |replica: &ReplicaReport| replica.has_quorum && (replica.term == 0 || Some(replica.term) == term);
         let rank = |(node, replica): &(&NodeId, &&ReplicaReport)| {
-            (replica.has_quorum, replica.membership_index, replica.leader == Some(**node))
+            (has_quorum(replica), replica.membership_index, replica.leader == Some(**node))
         };
         let current = replicas.iter().max_by_key(rank).map(|(_, replica)| *replica);
         let leader = current.filter(|replica| replica.has_quorum).and_then(|replica| replica.leader);
@@ -44,7 +48,7 @@ impl<'a> ObservedGroup<'a> {
 
         let mut caught_up = current.map(|current| reported_caught_up(current, &replicas)).unwrap_or_default();
         caught_up.retain(|node| cluster.is_up(*node));
-        let is_in_contact = |node: &NodeId| replicas.get(node).is_some_and(|replica| replica.has_quorum);
+        let is_in_contact = |node: &NodeId| replicas.get(node).is_some_and(|replica| has_quorum(replica));
         let following: BTreeSet<_> = caught_up.iter().copied().filter(is_in_contact).collect();
         let is_catching_up = |node: &NodeId| {
             let is_stuck = replicas.get(node).is_some_and(|replica| replica.snapshot_refusal.is_some());
@@ -64,7 +68,7 @@ impl<'a> ObservedGroup<'a> {
     }
 
     pub(super) fn name(&self) -> &'static str {
-        if self.id == GroupId::DEFAULT { "catalog" } else { StoreGroup::name(self.id) }
+        StoreGroup::name(self.id)
     }
 
     fn situation<'s>(&'s self, caught_up: &'s BTreeSet<NodeId>) -> Option<MembershipSituation<'s>> {

@@ -15,7 +15,7 @@ struct TestCluster {
 
 impl TestCluster {
     fn new(nodes: u64, catalog_voters: &[u64], keys_voters: &[u64]) -> Self {
-        let mut catalog = catalog(nodes, 9);
+        let mut catalog = catalog(nodes, 10);
         apply(&mut catalog, Command::FormGroup { group: KEYS, founder: NodeId(1) });
         apply(&mut catalog, Command::ConfirmGroup { group: KEYS, founder: NodeId(1) });
         let replica = |node, group, voters: &[u64]| ReplicaReport {
@@ -26,7 +26,7 @@ impl TestCluster {
             membership_index: 5,
             applied_index: 20,
             caught_up: if node == voters[0] { (1..=nodes).map(NodeId).collect() } else { BTreeSet::new() },
-            snapshot_refusal: None,
+            ..ReplicaReport::default()
         };
         let report = |node| {
             let mut replicas = vec![replica(node, 0, catalog_voters)];
@@ -235,4 +235,18 @@ fn under_a_leader_of_the_previous_release_the_applied_entries_show_which_voters_
     cluster.report(1).replicas[1].applied_index = 1_000;
     cluster.report(2).replicas[1].applied_index = 990;
     assert_eq!(cluster.stoppable(), [3]);
+}
+
+#[test]
+fn a_leader_that_has_missed_its_successor_is_not_named() {
+    for former in 1..=3 {
+        let mut cluster = three_voters();
+        let successor = NodeId(former % 3 + 1);
+        for node in 1..=3 {
+            let replica = &mut cluster.report(node).replicas[1];
+            replica.term = if node == former { 1 } else { 2 };
+            replica.leader = Some(if node == former { NodeId(former) } else { successor });
+        }
+        assert_eq!(cluster.health().groups[1].leader, Some(successor));
+    }
 }
