@@ -20,6 +20,7 @@ const PUBLIC: &[&str] = &[
 ];
 const INTERNAL: &[&str] = &[
     "onrush/internal/v1/catalog.proto",
+    "onrush/internal/v1/catalog_copies.proto",
     "onrush/internal/v1/raft.proto",
     "onrush/internal/v1/handshake.proto",
     "onrush/internal/v1/peer.proto",

@@ -8,20 +8,24 @@ use std::{
 
 use bytesize::ByteSize;
 use onrush_catalog::Catalog;
-use onrush_proto::peers::{FindPeer, PeerChannels};
+use onrush_proto::{
+    internal::catalog_copies_server::CatalogCopiesServer,
+    peers::{FindPeer, PeerChannels},
+};
 use onrush_raft::{
     GroupId, GroupMember, GroupRegistry, PeerNetwork, RaftGroup, RollbackDetector, StartError,
     storage::StorageOpenError,
 };
 use onrush_seams::{Network, WallClock};
 use onrush_types::{ClusterId, ClusterView, NodeId, ReplicaReport};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio_util::task::TaskTracker;
 use tonic::service::{Routes, interceptor::InterceptedService};
 
 use crate::{
     CatalogStorage, Config, DataDir, DataDirError, Handshakes, NodeIdentity, NodeRegistration, OldMember,
     catalog_state::CatalogState,
+    current_catalog::{CatalogCopyService, PeerCatalog},
     peer_network::{MemberNetwork, PeerRequestCheck},
 };
 
@@ -121,6 +125,9 @@ pub struct Consensus {
     pub(crate) tasks: TaskTracker,
     /// This node has asked for its own removal, so that is not an error.
     pub(crate) is_leaving: AtomicBool,
+    pub(crate) peer_catalog: Mutex<PeerCatalog>,
+    /// Connections of their own, so that a large copy of the catalog delays no heartbeat.
+    pub(crate) copy_channels: PeerChannels,
     groups: Arc<GroupRegistry>,
 }
 
@@ -142,10 +149,11 @@ impl Consensus {
         let catalog = storage.view.clone();
         check_catalog(&catalog.borrow(), &config, &identity)?;
         let ConsensusDependencies { network, find, clock, view, registration, handshakes } = dependencies;
-        let find_peer = find_with_catalog(find, catalog.clone());
+        let find_peer: Arc<dyn FindPeer> = Arc::new(find_with_catalog(find, catalog.clone()));
+        let copy_channels = PeerChannels::new(identity.cluster, Arc::clone(&network), Arc::clone(&find_peer));
         let members = MemberNetwork {
             cluster: identity.cluster,
-            channels: PeerChannels::new(identity.cluster, Arc::clone(&network), Arc::new(find_peer)),
+            channels: PeerChannels::new(identity.cluster, Arc::clone(&network), find_peer),
             handshakes: Arc::clone(&handshakes),
             catalog: catalog.clone(),
         };
@@ -172,6 +180,8 @@ impl Consensus {
             handshakes,
             tasks,
             is_leaving: AtomicBool::new(false),
+            peer_catalog: Mutex::default(),
+            copy_channels,
         }))
     }
 
@@ -222,7 +232,9 @@ impl Consensus {
         let max_message_bytes = usize::try_from(largest_message.0).unwrap_or(usize::MAX);
         let (raft, catalog) = self.groups.services(max_message_bytes);
         let check = |needs_proof| PeerRequestCheck { handshakes: Arc::clone(&self.handshakes), needs_proof };
+        let copies = CatalogCopiesServer::new(CatalogCopyService(Arc::clone(&self.group)));
         routes
+            .add_service(InterceptedService::new(copies, check(false)))
             .add_service(InterceptedService::new(raft, check(true)))
             .add_service(InterceptedService::new(catalog, check(false)))
     }

@@ -16,6 +16,7 @@ mod catalog_store; // writes and linearizable reads
 mod config;
 mod consensus; // the catalog's Raft group on one node
 mod conversion; // a cluster whose version is too old, after a full stop
+mod current_catalog; // a node that is behind asks a current one
 mod data_dir; // the files of a node
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing

@@ -8,6 +8,7 @@ mod apply;
 mod artifact;
 mod command;
 mod control;
+mod current;
 mod eras;
 #[cfg(feature = "test-util")]
 pub mod fake;
@@ -34,6 +35,7 @@ pub use self::{
         AuditQuery, AuditStream, ClusterStatus, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeNotReady,
         NodeStatus, VersionName,
     },
+    current::CurrentCatalog,
     eras::{ERAS_KEPT, Eras},
     function::{Alias, Function, FunctionVersion, Release, Trigger},
     health::{ClusterHealth, GroupHealth, HealthAge, NodeHealth},
