@@ -17,6 +17,7 @@ mod gateway_tls;
 mod image_service;
 mod images;
 mod invoke;
+mod lag;
 mod load;
 mod machines;
 mod membership;

@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_catalog::Catalog;
+use onrush_catalog::{Catalog, CurrentCatalog};
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Entry, Key, KeyRange, KeyValueStore, StoreError};
 use onrush_progress::Progress;
 use onrush_seams::WallClock;
-use onrush_types::{Code, InvocationId, Label, StoreName};
+use onrush_types::{Code, CodedError, InvocationId, Label, StoreName};
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep},
@@ -47,6 +47,8 @@ pub struct CallQueueParts {
     pub bodies: Option<Arc<dyn BodyStore>>,
     /// Provides the functions' settings and the cluster version.
     pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// Provides triggers and workflows also while `catalog` is behind.
+    pub current_catalog: Arc<dyn CurrentCatalog>,
     /// Delivers results to callback and destination URLs.
     pub callbacks: Arc<CallbackClient>,
     /// The source of all timestamps in records.
@@ -106,6 +108,14 @@ impl CallQueue {
     /// The progress of this node's tasks.
     pub fn progress(&self) -> QueueProgress {
         self.progress.clone()
+    }
+
+    /// The catalog for a request whose effect outlasts it, such as the events of an upload.
+    ///
+    /// # Errors
+    /// This node is behind, and reaches no current node.
+    pub async fn current_catalog(&self) -> Result<Arc<Catalog>, CodedError> {
+        self.parts.current_catalog.read_current().await
     }
 
     /// Looks up a call. Returns `None` for an unknown id, and once its result or dead letter has been deleted.

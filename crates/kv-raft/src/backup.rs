@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use onrush_kv::{Entry, EntryKey, KeyReader, KeySpace, StoreError, stored_bytes};
+use onrush_kv::{Consistency, Entry, EntryKey, KeyReader, KeySpace, StoreError, stored_bytes};
 use onrush_proto::{
     group_snapshots::{GroupSnapshotsClient, LocalSnapshots, PartStream},
     stores::encode_entries,
@@ -46,7 +46,7 @@ impl GroupHost {
 
     async fn read_replica(&self, group: GroupId) -> Result<Arc<KeySpace>, StoreError> {
         let missing = || StoreError::new(Code::Unavailable, "this node has no replica of the store");
-        let hosted = self.hosted(group).filter(|hosted| hosted.can_serve()).ok_or_else(missing)?;
+        let hosted = self.hosted(group).filter(|hosted| hosted.can_serve(Consistency::Fresh)).ok_or_else(missing)?;
         let state = hosted.group.read(Instant::now() + self.config.timeout).await;
         state.map_err(|error| StoreError::new(error.code(), error.to_string()))
     }

@@ -24,6 +24,7 @@ impl GroupHost {
             let current = catalog.borrow_and_update().clone();
             match current.groups.get(&group.0) {
                 Some(record) if record.is_formed => return Ok(()),
+                _ if self.has_missed_formation(group).await => return Ok(()),
                 Some(record) if current.nodes.contains_key(&record.founder) => {}
                 Some(_) | None => self.request_formation(group, deadline).await?,
             }
@@ -33,6 +34,12 @@ impl GroupHost {
                 return Err(StoreError::new(Code::Unavailable, why));
             }
         }
+    }
+
+    /// Whether the group was formed by a change that this node's catalog lacks.
+    async fn has_missed_formation(&self, group: GroupId) -> bool {
+        let current = self.context.current_catalog.read_current().await;
+        current.is_ok_and(|catalog| catalog.groups.get(&group.0).is_some_and(|record| record.is_formed))
     }
 
     async fn request_formation(&self, group: GroupId, deadline: Instant) -> Result<(), StoreError> {

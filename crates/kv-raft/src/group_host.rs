@@ -17,15 +17,17 @@ use onrush_raft::{
     Departure, GroupConfig, GroupId, GroupMember, LogPosition, RaftGroup, ReplicaProgress, StartError,
     storage::{Storage, StorageConfig, StorageOpenError},
 };
-use onrush_types::{Code, ReplicaReport};
+use onrush_types::{Code, NodeId, ReplicaPositions, ReplicaReport};
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::{
-    Config, HostContext, departure_files, hosted_group::HostedGroup, key_space_state::KeySpaceState, metrics,
-    started_replicas,
+    Config, HostContext, departure_files,
+    hosted_group::{HostedGroup, LocalAttempt},
+    key_space_state::KeySpaceState,
+    metrics, started_replicas,
 };
 
 /// How long the leader of the calls waits for the batches of other nodes. See [`GroupConfig::linger`].
@@ -57,6 +59,7 @@ impl StoreGroup {
     /// The name in metrics and logs.
     pub(crate) const fn name(group: GroupId) -> &'static str {
         match group.0 {
+            0 => "catalog",
             1 => "keys",
             2 => "objects",
             3 => "calls",
@@ -217,13 +220,21 @@ pub struct GroupHost {
     pub(crate) context: HostContext,
     pub(crate) stored: Mutex<StoredGroups>,
     running: watch::Sender<BTreeMap<GroupId, Arc<HostedGroup>>>,
+    /// For each group, the other node that has last answered a request.
+    pub(crate) last_answered: Mutex<BTreeMap<GroupId, NodeId>>,
 }
 
 impl GroupHost {
     /// The replicas that [`run`](Self::run) starts: those of `stored`, and later ones.
     pub fn new(config: Config, context: HostContext, stored: StoredGroups) -> Arc<Self> {
         metrics::describe();
-        Arc::new(Self { config, context, stored: Mutex::new(stored), running: watch::Sender::default() })
+        Arc::new(Self {
+            config,
+            context,
+            stored: Mutex::new(stored),
+            running: watch::Sender::default(),
+            last_answered: Mutex::default(),
+        })
     }
 
     /// Runs the replicas until `stop` is cancelled or one of them fails.
@@ -368,6 +379,22 @@ impl GroupHost {
         running.values().filter(|hosted| !hosted.has_retired()).map(|hosted| hosted.group.report()).collect()
     }
 
+    /// How far this node's replicas are. A node that is behind in the catalog should lead no group.
+    pub fn positions(&self) -> ReplicaPositions {
+        let running = self.running.borrow();
+        let replicas = running.iter().filter(|(_, hosted)| !hosted.has_retired());
+        let mut positions: ReplicaPositions = replicas.map(|(id, hosted)| (id.0, hosted.group.position())).collect();
+        if self.context.current_catalog.is_behind() {
+            positions.values_mut().for_each(|position| position.can_lead = false);
+        }
+        positions
+    }
+
+    /// See [`RaftGroup::observe_peers`].
+    pub fn observe_peers(&self, nodes: &BTreeMap<NodeId, ReplicaPositions>) {
+        self.running.borrow().values().for_each(|hosted| hosted.group.observe_peers(nodes));
+    }
+
     /// Samples the progress of this node's replicas, with the names of their groups. A group that is not formed has no
     /// leader to hear, and neither may a replica that is about to be deleted.
     pub fn sample_progress(&self) -> Vec<(&'static str, ReplicaProgress)> {
@@ -404,8 +431,11 @@ impl GroupHost {
 #[async_trait]
 impl LocalStores for GroupHost {
     async fn execute(&self, request: StoreRequest) -> Result<StoreReply, StoreError> {
-        let hosted = self.hosted(GroupId(request.group)).filter(|hosted| hosted.can_serve());
-        let hosted = hosted.ok_or_else(|| StoreError::new(Code::Unavailable, "this node has no replica of the store"));
-        hosted?.execute_until_retired(request).await
+        let hosted = self.hosted(GroupId(request.group)).filter(|hosted| hosted.can_serve(request.consistency));
+        let missing = || StoreError::new(Code::Unavailable, "this node has no current replica of the store");
+        match hosted.ok_or_else(missing)?.try_execute(request).await {
+            LocalAttempt::Finished(reply) => reply,
+            LocalAttempt::Abandoned(error) => Err(error),
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
-use onrush_catalog::{Catalog, CatalogStore};
+use onrush_catalog::{Catalog, CatalogStore, CurrentCatalog};
 use onrush_kv::{Accounting, StoreError};
 use onrush_proto::stores::StoresClient;
 use onrush_raft::{GroupId, GroupRegistry, PeerNetwork, RollbackDetector};
@@ -26,6 +26,8 @@ pub struct HostContext {
     pub versions: ClusterVersionRange,
     /// The catalog, which says which groups there are.
     pub catalog: watch::Receiver<Arc<Catalog>>,
+    /// Tells whether `catalog` is behind.
+    pub current_catalog: Arc<dyn CurrentCatalog>,
     /// The catalog's voters after its last complete change of membership.
     pub voters: watch::Receiver<Arc<BTreeSet<NodeId>>>,
     /// For new groups.

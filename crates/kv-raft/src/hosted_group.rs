@@ -24,6 +24,16 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after its start a replica delays writes for the group's further voters.
 const GROWTH_WAIT: Duration = Duration::from_secs(2);
 
+/// How often a waiting request checks whether another replica should take it.
+const REDIRECT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// What became of a request on this node's replica.
+pub(crate) enum LocalAttempt {
+    Finished(Result<StoreReply, StoreError>),
+    /// Another replica may succeed.
+    Abandoned(StoreError),
+}
+
 /// A replica on this node.
 pub(crate) struct HostedGroup {
     pub(crate) group: Arc<RaftGroup<KeySpaceState>>,
@@ -77,13 +87,23 @@ impl HostedGroup {
         let group = self.group.member().group;
         let context = &self.context;
         let target = |members: &BTreeSet<NodeId>| {
+            // An old catalog would undo newer changes of the members.
+            if context.current_catalog.is_behind() {
+                return None;
+            }
             context.with_placement(|placement| {
                 // Others join once the catalog says who has formed the group.
                 placement.catalog.groups.get(&group.0).filter(|record| record.is_formed)?;
                 placement.target(members)
             })
         };
-        let liveness = || Liveness::of(&context.view.borrow());
+        let liveness = || {
+            let mut liveness = Liveness::of(&context.view.borrow());
+            if context.current_catalog.is_behind() {
+                liveness.better_leaders = context.current_catalog.current_nodes();
+            }
+            liveness
+        };
         Arc::clone(&self.group).maintain_membership(target, liveness, stop).await;
     }
 
@@ -91,12 +111,12 @@ impl HostedGroup {
         self.retired.is_cancelled()
     }
 
-    /// Whether requests should use this replica. One that is still catching up would keep them waiting, and one that
-    /// other nodes have replaced gets no more changes.
-    pub(crate) fn can_serve(&self) -> bool {
+    /// Whether requests should use this replica. One that lags would give old answers or keep them waiting, and one
+    /// that other nodes have replaced gets no more changes. All requests except local reads need the leader.
+    pub(crate) fn can_serve(&self, consistency: Consistency) -> bool {
         let member = self.group.member();
         let is_voter = self.group.is_voter(member.node);
-        if self.group.is_far_behind() {
+        if self.should_redirect(consistency) || self.group.is_far_behind() {
             false
         } else if self.context.is_replica() {
             is_voter || *self.is_current.borrow()
@@ -105,16 +125,30 @@ impl HostedGroup {
         }
     }
 
-    /// Executes an operation. If the replica leaves its group meanwhile, fails so that another replica is tried.
-    pub(crate) async fn execute_until_retired(&self, request: StoreRequest) -> Result<StoreReply, StoreError> {
+    fn should_redirect(&self, consistency: Consistency) -> bool {
+        self.group.is_behind() || (consistency == Consistency::Fresh && self.group.is_cut_off())
+    }
+
+    /// Executes an operation, unless the replica leaves its group, falls behind or is cut off meanwhile.
+    pub(crate) async fn try_execute(&self, request: StoreRequest) -> LocalAttempt {
         let is_write = matches!(request.operation, StoreOperation::Write(_));
-        tokio::select! {
+        let consistency = request.consistency;
+        let why = tokio::select! {
             biased;
-            reply = self.execute(request) => reply,
-            () = self.retired.cancelled() => {
-                let code = if is_write { Code::OutcomeUnknown } else { Code::Unavailable };
-                Err(StoreError::new(code, "the store has moved to other nodes"))
-            }
+            reply = self.execute(request) => match reply {
+                Err(error) if self.has_retired() => return LocalAttempt::Abandoned(error),
+                reply => return LocalAttempt::Finished(reply),
+            },
+            () = self.retired.cancelled() => "the store has moved to other nodes",
+            () = self.wait_for_redirect(consistency) => "the store's replica is behind, or cannot reach its leader",
+        };
+        let code = if is_write { Code::OutcomeUnknown } else { Code::Unavailable };
+        LocalAttempt::Abandoned(StoreError::new(code, why))
+    }
+
+    async fn wait_for_redirect(&self, consistency: Consistency) {
+        while !self.should_redirect(consistency) {
+            sleep(REDIRECT_CHECK_INTERVAL).await;
         }
     }
 

@@ -33,7 +33,10 @@ impl GroupHost {
 impl StoreReplica for LocalReplica {
     fn leading_state(&self) -> Option<Arc<KeySpace>> {
         let hosted = self.host.hosted(self.group.id())?;
-        if hosted.group.leadership() != Leadership::Leader {
+        // The leader's work follows the catalog, so it waits for the handover to a current node. A leader whose disk
+        // hangs never learns of its successor, and only falls behind.
+        let is_behind = self.host.context.current_catalog.is_behind() || hosted.group.is_behind();
+        if is_behind || hosted.group.leadership() != Leadership::Leader {
             return None;
         }
         let view = hosted.group.view();

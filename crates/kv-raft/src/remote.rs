@@ -5,11 +5,11 @@ use std::time::Duration;
 use onrush_kv::{Consistency, StoreError};
 use onrush_proto::stores::{StoreOperation, StoreReply, StoreRequest};
 use onrush_raft::GroupId;
-use onrush_types::Code;
+use onrush_types::{Code, NodeId};
 use tokio::time::{Instant, sleep};
 use tracing::debug;
 
-use crate::GroupHost;
+use crate::{GroupHost, hosted_group::LocalAttempt};
 
 /// The pause after all nodes with a replica were asked in vain.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -30,16 +30,13 @@ impl GroupHost {
         let mut may_have_written = false;
         loop {
             request.timeout = deadline.saturating_duration_since(Instant::now());
-            let reply = match self.hosted(group).filter(|hosted| hosted.can_serve()) {
-                Some(hosted) => match hosted.execute_until_retired(request.clone()).await {
-                    Err(error) if !hosted.has_retired() => {
-                        return Err(if may_have_written {
-                            StoreError::new(Code::OutcomeUnknown, error.to_string())
-                        } else {
-                            error
-                        });
+            let reply = match self.hosted(group).filter(|hosted| hosted.can_serve(consistency)) {
+                Some(hosted) => match hosted.try_execute(request.clone()).await {
+                    LocalAttempt::Finished(Err(error)) if may_have_written => {
+                        return Err(StoreError::new(Code::OutcomeUnknown, error.to_string()));
                     }
-                    reply => reply,
+                    LocalAttempt::Finished(reply) => return reply,
+                    LocalAttempt::Abandoned(error) => Err(error),
                 },
                 None => self.execute_remotely(group, &request).await,
             };
@@ -56,10 +53,10 @@ impl GroupHost {
         }
     }
 
-    /// Asks the nodes with a replica one after the other; those that are alive first.
+    /// Asks the nodes with a replica one after the other.
     async fn execute_remotely(&self, group: GroupId, request: &StoreRequest) -> Result<StoreReply, StoreError> {
         let mut failure = StoreError::new(Code::Unavailable, "no node with a replica of the store is known");
-        for node in self.context.other_replicas(group) {
+        for node in self.order_replicas(group) {
             match self.context.peers.execute(node, request).await {
                 Err(error) if is_outcome_unknown(failure.code()) || is_worth_a_retry(error.code()) => {
                     debug!(%node, %error, "store request failed, asking another node");
@@ -68,10 +65,29 @@ impl GroupHost {
                         failure = error;
                     }
                 }
-                decided => return decided,
+                decided => {
+                    self.last_answered.lock().insert(group, node);
+                    return decided;
+                }
             }
         }
         Err(failure)
+    }
+
+    /// The other nodes with a replica, the most promising first. A request over a link that drops its packets uses up
+    /// its whole time, and the link to the leader is the usual reason why this node's replica does not serve.
+    fn order_replicas(&self, group: GroupId) -> Vec<NodeId> {
+        let mut nodes = self.context.other_replicas(group);
+        let hosted = self.hosted(group);
+        let unreachable = hosted.as_ref().and_then(|hosted| hosted.group.unreachable_leader());
+        nodes.retain(|node| Some(*node) != unreachable);
+
+        let lagging = hosted.filter(|hosted| hosted.group.is_behind() || hosted.group.is_cut_off());
+        let leaders = lagging.map(|hosted| hosted.group.leading_peers()).unwrap_or_default();
+        let last_answered = self.last_answered.lock().get(&group).copied();
+        let view = self.context.view.borrow();
+        nodes.sort_by_key(|node| (!view.is_alive(*node), leaders.contains(node), Some(*node) != last_answered));
+        nodes
     }
 }
 

@@ -9,8 +9,8 @@ use crate::KeySpace;
 /// This node's replica of a group of stores.
 #[async_trait]
 pub trait StoreReplica: Send + Sync + 'static {
-    /// The state, while this node leads the group and a majority has confirmed that recently. The latest writes may be
-    /// missing, so what depends on the state must be written on a condition.
+    /// The state, while this node leads the group, a majority has confirmed that recently, and its catalog is not
+    /// behind. The latest writes may be missing, so what depends on the state must be written on a condition.
     fn leading_state(&self) -> Option<Arc<KeySpace>>;
 
     /// Returns when the state on this node has another revision than this one. Never returns on a node without a

@@ -45,6 +45,7 @@ pub(crate) fn build_call_queue(
         accepts: disks.guard(ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, config.accept_quota())),
         bodies: Some(Arc::new(ObjectBodies(objects.clone()))),
         catalog: context.catalog.clone(),
+        current_catalog: Arc::clone(&context.current_catalog),
         callbacks,
         clock: Arc::clone(&context.clock),
         end_observers: vec![build_step_observer(base, context, host)],

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use onrush_api::AuditLog;
 use onrush_blobs::LocalArtifactStore;
-use onrush_catalog::Catalog;
+use onrush_catalog::{Catalog, CurrentCatalog};
 use onrush_catalog_raft::Consensus;
 use onrush_gossip::GossipHandle;
 use onrush_progress::Progress;
@@ -33,6 +33,7 @@ pub(crate) struct NodeContext {
     pub(crate) name: Label,
     pub(crate) view: watch::Receiver<Arc<ClusterView>>,
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
+    pub(crate) current_catalog: Arc<dyn CurrentCatalog>,
     pub(crate) address_book: Arc<AddressBook>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) clock: Arc<dyn WallClock>,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// The node's phase.
@@ -20,11 +21,21 @@ pub(crate) enum Phase {
 #[derive(Clone)]
 pub(crate) struct Health {
     phase: Arc<watch::Sender<Phase>>,
+    /// Why a serving node leaves its clients to the other gateways.
+    lag: Arc<Mutex<Option<&'static str>>>,
 }
 
 impl Health {
     pub(crate) fn new() -> Self {
-        Self { phase: Arc::new(watch::Sender::new(Phase::Starting("the node is starting".to_owned()))) }
+        Self {
+            phase: Arc::new(watch::Sender::new(Phase::Starting("the node is starting".to_owned()))),
+            lag: Arc::default(),
+        }
+    }
+
+    /// Makes a serving node not ready for this reason, or ready again. Its phase stays.
+    pub(crate) fn set_lag(&self, why: Option<&'static str>) {
+        *self.lag.lock() = why;
     }
 
     pub(crate) fn set(&self, phase: Phase) {
@@ -69,7 +80,7 @@ impl Health {
     /// Succeeds if the node serves. The error says why it does not.
     pub(crate) fn ready(&self) -> Result<(), String> {
         match &*self.phase.borrow() {
-            Phase::Serving => Ok(()),
+            Phase::Serving => self.lag.lock().map_or(Ok(()), |why| Err(why.to_owned())),
             Phase::Starting(why) => Err(why.clone()),
             Phase::Draining => Err("the node is draining".to_owned()),
             Phase::Stopping => Err("the node is stopping".to_owned()),
@@ -111,6 +122,9 @@ mod tests {
         health.wait_until_serving().await;
         health.set_starting("late".to_owned());
         assert_eq!(health.ready(), Ok(()), "a serving node does not go back to starting");
+        health.set_lag(Some("behind"));
+        assert_eq!(health.ready().unwrap_err(), "behind");
+        assert_eq!(onrush_gateway::HealthCheck::live(&health), Ok(()));
         assert!(health.set_draining(true));
         assert!(health.ready().unwrap_err().contains("draining"));
         assert!(!health.set_draining(true), "it is draining already");

@@ -113,7 +113,8 @@ pub(crate) async fn join_raft(
     address_book.set_catalog(catalog.clone());
     let network = Arc::clone(&base.network);
     let clock = Arc::clone(&base.clock);
-    Ok((consensus, NodeContext { me, cluster, name, view, catalog, address_book, network, clock }))
+    let current_catalog = consensus.clone();
+    Ok((consensus, NodeContext { me, cluster, name, view, catalog, current_catalog, address_book, network, clock }))
 }
 
 /// Returns the registered addresses of members that gossip does not see alive.

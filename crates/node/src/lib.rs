@@ -35,6 +35,7 @@ mod health; // readiness
 mod join; // identity, gossip and Raft, in this order
 mod key_rotation;
 mod key_sync; // fetches the cluster's shared keys
+mod lag_monitor; // whether this node is behind, and who is told
 mod listen_addresses;
 mod listeners;
 mod local_control; // operations that this node performs for its peers

@@ -36,6 +36,7 @@ use crate::{
     function_data::FunctionData,
     health::Phase,
     key_sync::KeySync,
+    lag_monitor::LagMonitor,
     listeners::ClientListeners,
     node_base::NodeBase,
     stop_handover::hand_over,
@@ -86,6 +87,7 @@ impl RunningNode {
         let gossip = GossipHandle::clone(&self.gossip).run(supervisor.stop_of(Stage::Membership));
         let gossip = self.base.gossip_thread.spawn(gossip);
         supervisor.spawn(Stage::Membership, "gossip", async { Ok(gossip.await??) });
+        self.start_lag_monitor(supervisor);
         let failed = Arc::<FailedGroups>::default();
         self.start_watchdog(&artifacts, &failed, supervisor);
         self.start_consensus(Arc::clone(&failed), supervisor);
@@ -110,6 +112,18 @@ impl RunningNode {
         if let Some(key_sync) = self.key_sync.clone() {
             supervisor.spawn(Stage::Work, "cluster's shared keys", key_sync.run(supervisor.stop_of(Stage::Work)));
         }
+    }
+
+    fn start_lag_monitor(&self, supervisor: &mut Supervisor) {
+        let monitor = LagMonitor {
+            consensus: self.consensus.clone(),
+            groups: Arc::clone(&self.data.group_host),
+            gossip: self.gossip.clone(),
+            health: self.base.health.clone(),
+            roles: self.base.settings.roles,
+        };
+        let monitor = self.base.gossip_thread.spawn(monitor.run(supervisor.stop_of(Stage::Work)));
+        supervisor.spawn(Stage::Work, "lag monitor", async { Ok(monitor.await?) });
     }
 
     fn start_watchdog(&self, artifacts: &LocalArtifactStore, failed: &FailedGroups, supervisor: &mut Supervisor) {

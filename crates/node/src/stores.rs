@@ -31,6 +31,7 @@ pub(crate) fn build_group_host(
         dir: data_paths(&base.dir).groups,
         versions: base.settings.tune.consensus.supported_versions(),
         catalog: context.catalog.clone(),
+        current_catalog: Arc::clone(&context.current_catalog),
         voters: consensus.settled_voters(),
         commits: consensus.clone(),
         view: context.view.clone(),

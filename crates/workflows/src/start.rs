@@ -1,14 +1,16 @@
 //! Starts runs.
 
 use onrush_async_calls::{IdempotencyKey, record::StoredBody};
+use onrush_catalog::Catalog;
 use onrush_invoke::{Body, headers::depth::MAX_DEPTH};
 use onrush_kv::{Condition, Consistency, Entry, StoreError, Write};
 use onrush_types::{Code, CodedError, Digest, InvocationId, WorkflowName, WorkflowSpec};
 use sha2::{Digest as _, Sha256};
+use tokio::sync::watch;
 use uuid::Builder;
 
 use crate::{
-    Workflows,
+    StepRules, Workflows,
     change::RunChange,
     encoding::decode_spec,
     metrics,
@@ -57,8 +59,9 @@ impl Workflows {
             return Err(refused(Code::BadRequest, why));
         }
 
-        let spec = self.find_startable(&workflow).await?;
         let calls = &self.parts.calls;
+        let catalog = calls.current_catalog().await?;
+        let spec = self.find_startable(&catalog, &workflow).await?;
         let namespace = workflow.namespace.clone();
         let keep = self.parts.rules.calls.keep_keys;
         let key = idempotency_key
@@ -72,7 +75,9 @@ impl Workflows {
         let input = StepData { content_type, body: self.store_body(&namespace, &spec.steps, body).await? };
         let digest = digest_of(&input.body);
         let run = Run::new(workflow, spec, digest, depth, self.now_ms());
-        let mut writes = RunChange::start(&self.parts.rules, id, run, input).into_writes();
+        // The policies of the first steps come from the same catalog as the steps.
+        let rules = StepRules { catalog: watch::channel(catalog).1, ..self.parts.rules.clone() };
+        let mut writes = RunChange::start(&rules, id, run, input).into_writes();
         // The run's id deduplicates while the run is stored. This row still does after the run is evicted.
         if let Some(key) = &key {
             writes.extend(calls.claim_key(key, id, &digest));
@@ -100,7 +105,7 @@ impl Workflows {
     }
 
     /// Reads the definition, and checks the namespace's limit on runs.
-    async fn find_startable(&self, workflow: &WorkflowName) -> Result<WorkflowSpec, CodedError> {
+    async fn find_startable(&self, catalog: &Catalog, workflow: &WorkflowName) -> Result<WorkflowSpec, CodedError> {
         let keys = [definition_key(workflow), live_key(&workflow.namespace)];
         let found = self.get(&keys, Consistency::Fresh).await.map_err(to_coded_error)?;
         let [definition, live] = <[Option<Entry>; 2]>::try_from(found).unwrap_or_default();
@@ -108,9 +113,8 @@ impl Workflows {
             let why = format!("there is no workflow {workflow}; `onrush workflow list` shows those there are");
             refused(Code::NotFound, why)
         };
-        let released = self.parts.rules.catalog.borrow().workflows.get(workflow).cloned();
-        let spec = match released {
-            Some(spec) => WorkflowSpec::clone(&spec),
+        let spec = match catalog.workflows.get(workflow) {
+            Some(spec) => WorkflowSpec::clone(spec),
             None => decode_spec(&definition.ok_or_else(unknown)?.value).map_err(to_coded_error)?,
         };
 

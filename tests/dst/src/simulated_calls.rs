@@ -68,6 +68,7 @@ pub(crate) fn build(
         accepts: with_quota(config.accept_quota()),
         bodies: None,
         catalog: consensus.watch(),
+        current_catalog: consensus.clone(),
         callbacks: CallbackClient::new(AddressRules::default(), None, signing_keys).map_err(anyhow::Error::msg)?,
         clock: clock.clone(),
         end_observers: vec![StepObserver::new(rules(), LocalReplica::new(Arc::clone(stores), StoreGroup::Calls))],

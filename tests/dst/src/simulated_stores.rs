@@ -52,6 +52,7 @@ pub(crate) fn build_group_host(
         dir: PathBuf::new(),
         versions: context.versions,
         catalog: consensus.watch(),
+        current_catalog: consensus.clone(),
         voters: consensus.settled_voters(),
         commits: consensus.clone(),
         view: context.view,
