@@ -24,7 +24,7 @@ use crate::{
     metadata::{decode, encode},
     metrics::ObjectMetrics,
     outside::{S3Collector, S3Folder},
-    upload::{SMALL_UPLOAD, UploadBody, read_body},
+    upload::{SMALL_UPLOAD, UploadBody, client_gone, read_body, write_unless_abandoned},
 };
 
 /// The purpose of the keys that sign URLs.
@@ -244,13 +244,14 @@ impl ObjectStore for EmbeddedObjects {
         object: NewObject,
         conditions: &Preconditions,
     ) -> Result<ObjectInfo, StoreError> {
-        let NewObject { content_type, headers, body, max_bytes, expires_ms } = object;
+        let NewObject { content_type, headers, body, max_bytes, expires_ms, abandoned } = object;
         let announced = body.size_hint().lower();
         let limit = max_bytes.map_or(self.max_object, |max_bytes| max_bytes.min(self.max_object));
         let upload = read_body(body, limit)?;
         let large = Arc::clone(&upload.large);
         let (artifact, copies) = tokio::select! {
             biased;
+            () = abandoned.cancelled() => return Err(client_gone()),
             Err(error) = self.check_space(name, announced, &large) => return Err(error),
             stored = self.store_content(upload) => stored?,
         };
@@ -259,7 +260,7 @@ impl ObjectStore for EmbeddedObjects {
         // Last, so that the object's name never leads to content that is not there. Of two concurrent uploads the later
         // write wins as a whole.
         let change = Change::SetReference { value: encode(&object), expires_ms, content_bytes: size };
-        let write = self.change_metadata(name, change, conditions);
+        let write = write_unless_abandoned(&abandoned, self.change_metadata(name, change, conditions));
         if let Some(mut copies) = copies {
             copies.continue_during(write).await?;
             let unconfirmed =

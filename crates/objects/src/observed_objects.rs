@@ -15,7 +15,10 @@ use onrush_types::{Code, CodedError, ObjectChange, ObjectsSpec, StoreName, Trigg
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::sleep};
+use tokio_util::sync::CancellationToken;
 use tracing::warn;
+
+use crate::upload::write_unless_abandoned;
 
 /// How often the leader looks for announcements that were left behind.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
@@ -84,11 +87,49 @@ impl ObservedObjects {
         EventSink::find_all(&self.queue, &self.catalog.borrow(), &name.store.namespace, is_wanted)
     }
 
-    async fn announce(&self, name: &ObjectName, change: ObjectChange) -> Result<AnnouncedTriggers, StoreError> {
-        let triggers = self.find_triggers(name, change);
-        if triggers.is_empty() {
-            return Ok(Vec::new());
-        }
+    async fn put_observed(
+        self,
+        triggers: Vec<EventSink>,
+        name: ObjectName,
+        object: NewObject,
+        conditions: Preconditions,
+    ) -> Result<ObjectInfo, StoreError> {
+        let announced = self.announce(triggers, &name, ObjectChange::Put).await?;
+        let stored = self.objects.put_if(&name, object, &conditions).await;
+        let outcome = match &stored {
+            Ok(object) => ChangeOutcome::Done(Some(object)),
+            Err(error) if is_refusal(error) => ChangeOutcome::NotDone,
+            Err(_) => ChangeOutcome::Unknown,
+        };
+        self.finish(&name, ObjectChange::Put, announced, outcome).await;
+        stored
+    }
+
+    async fn delete_observed(
+        self,
+        triggers: Vec<EventSink>,
+        name: ObjectName,
+        conditions: Preconditions,
+        abandoned: CancellationToken,
+    ) -> Result<bool, StoreError> {
+        let announced = self.announce(triggers, &name, ObjectChange::Delete).await?;
+        let deleted = write_unless_abandoned(&abandoned, self.objects.delete_if(&name, &conditions)).await;
+        let outcome = match &deleted {
+            Ok(true) => ChangeOutcome::Done(None),
+            Ok(false) => ChangeOutcome::NotDone,
+            Err(error) if is_refusal(error) => ChangeOutcome::NotDone,
+            Err(_) => ChangeOutcome::Unknown,
+        };
+        self.finish(&name, ObjectChange::Delete, announced, outcome).await;
+        deleted
+    }
+
+    async fn announce(
+        &self,
+        triggers: Vec<EventSink>,
+        name: &ObjectName,
+        change: ObjectChange,
+    ) -> Result<AnnouncedTriggers, StoreError> {
         let details = AnnouncedChange { on: change, key: name.key.as_str().to_owned(), depth: self.depth };
         let details =
             serde_json::to_vec(&details).map_err(|error| StoreError::new(Code::Internal, error.to_string()))?;
@@ -127,6 +168,9 @@ impl ObservedObjects {
             if let Err(error) = started {
                 warn!(trigger = %trigger.name(), %error, "event of an object was not accepted yet, it will be later");
             }
+            if change == ObjectChange::Delete {
+                self.correct_delete_event(&trigger, name).await;
+            }
         }))
         .await;
     }
@@ -145,17 +189,54 @@ impl ObservedObjects {
             }
             let name = ObjectName { store: store.clone(), key };
             let object = self.objects.head(&name, Consistency::Fresh).await?;
-            let has_happened = match &object {
-                Some(object) => object.modified_ms >= announcement.announced_ms,
-                None => on == ObjectChange::Delete,
-            };
-            if has_happened {
-                let object = object.filter(|_| on == ObjectChange::Put);
-                trigger.clone().at_depth(depth).confirm(&announcement, &describe(&name, on, object.as_ref())).await?;
+            let trigger = trigger.clone().at_depth(depth);
+            let is_newer = object.as_ref().map(|object| object.modified_ms >= announcement.announced_ms);
+            let has_put_events = is_observed(objects, name.key.as_str(), ObjectChange::Put);
+            match (on, is_newer) {
+                (ObjectChange::Put, Some(true)) => {
+                    trigger.confirm(&announcement, &describe(&name, on, object.as_ref())).await?;
+                }
+                // The upload may still be running.
+                (ObjectChange::Put, Some(false) | None) => {}
+                (ObjectChange::Delete, Some(is_newer)) if !is_newer || !has_put_events => {
+                    trigger.withdraw(announcement).await;
+                }
+                // A newer object hides whether the deletion has happened. It gets its event, and the upload's follows.
+                (ObjectChange::Delete, Some(_) | None) => {
+                    trigger.confirm(&announcement, &describe(&name, on, None)).await?;
+                    self.correct_delete_event(&trigger, &name).await;
+                }
             }
         }
         Ok(())
     }
+
+    /// An upload may have come between a deletion and its event. Its event is then repeated, so that it is the last.
+    async fn correct_delete_event(&self, trigger: &EventSink, name: &ObjectName) {
+        let TriggerSource::Objects(objects) = trigger.source() else { return };
+        if !is_observed(objects, name.key.as_str(), ObjectChange::Put) {
+            return;
+        }
+        let repeat = async {
+            let Some(object) = self.objects.head(name, Consistency::Fresh).await? else { return Ok(()) };
+            trigger.start(&describe(name, ObjectChange::Put, Some(&object))).await
+        };
+        if let Err(error) = repeat.await {
+            warn!(trigger = %trigger.name(), %error, "cannot check whether a deleted object was uploaded again");
+        }
+    }
+}
+
+/// Runs a change in a task of its own, so that its announcement is confirmed or withdrawn even if the caller is
+/// dropped. That cancels `abandoned`.
+async fn run_to_end<T: Send + 'static>(
+    abandoned: CancellationToken,
+    change: impl Future<Output = Result<T, StoreError>> + Send + 'static,
+) -> Result<T, StoreError> {
+    let _waiting = abandoned.drop_guard();
+    tokio::spawn(change)
+        .await
+        .map_err(|_| StoreError::new(Code::OutcomeUnknown, "the node stopped during the write"))?
 }
 
 /// What the function learns.
@@ -178,7 +259,7 @@ fn describe(name: &ObjectName, change: ObjectChange, object: Option<&ObjectInfo>
 
 /// Whether a change that has failed with this error has certainly not happened.
 fn is_refusal(error: &StoreError) -> bool {
-    matches!(error.code(), Code::Conflict | Code::TooLarge | Code::BadRequest)
+    matches!(error.code(), Code::Conflict | Code::TooLarge | Code::BadRequest | Code::Unavailable | Code::Overloaded)
 }
 
 #[async_trait]
@@ -189,17 +270,13 @@ impl ObjectStore for ObservedObjects {
         object: NewObject,
         conditions: &Preconditions,
     ) -> Result<ObjectInfo, StoreError> {
-        let announced = self.announce(name, ObjectChange::Put).await?;
-        let stored = self.objects.put_if(name, object, conditions).await;
-        if !announced.is_empty() {
-            let outcome = match &stored {
-                Ok(object) => ChangeOutcome::Done(Some(object)),
-                Err(error) if is_refusal(error) => ChangeOutcome::NotDone,
-                Err(_) => ChangeOutcome::Unknown,
-            };
-            self.finish(name, ObjectChange::Put, announced, outcome).await;
+        let triggers = self.find_triggers(name, ObjectChange::Put);
+        if triggers.is_empty() {
+            return self.objects.put_if(name, object, conditions).await;
         }
-        stored
+        let abandoned = object.abandoned.child_token();
+        let object = NewObject { abandoned: abandoned.clone(), ..object };
+        run_to_end(abandoned, self.clone().put_observed(triggers, name.clone(), object, conditions.clone())).await
     }
 
     async fn head(&self, name: &ObjectName, consistency: Consistency) -> Result<Option<ObjectInfo>, StoreError> {
@@ -211,18 +288,13 @@ impl ObjectStore for ObservedObjects {
     }
 
     async fn delete_if(&self, name: &ObjectName, conditions: &Preconditions) -> Result<bool, StoreError> {
-        let announced = self.announce(name, ObjectChange::Delete).await?;
-        let deleted = self.objects.delete_if(name, conditions).await;
-        if !announced.is_empty() {
-            let outcome = match &deleted {
-                Ok(true) => ChangeOutcome::Done(None),
-                Ok(false) => ChangeOutcome::NotDone,
-                Err(error) if is_refusal(error) => ChangeOutcome::NotDone,
-                Err(_) => ChangeOutcome::Unknown,
-            };
-            self.finish(name, ObjectChange::Delete, announced, outcome).await;
+        let triggers = self.find_triggers(name, ObjectChange::Delete);
+        if triggers.is_empty() {
+            return self.objects.delete_if(name, conditions).await;
         }
-        deleted
+        let abandoned = CancellationToken::new();
+        let delete = self.clone().delete_observed(triggers, name.clone(), conditions.clone(), abandoned.clone());
+        run_to_end(abandoned, delete).await
     }
 
     async fn list(
@@ -260,133 +332,4 @@ impl EventSource for ObservedObjects {
 }
 
 #[cfg(test)]
-mod tests {
-    use onrush_async_calls::{
-        Config,
-        fake::{FakeClock, queue},
-        record::CallRecord,
-    };
-    use onrush_catalog::{CatalogStore as _, Command, Proposal, fake::FakeStore};
-    use onrush_kv::fake::FakeKeyValueStore;
-    use onrush_store_api::{conformance::check_object_store, fake::FakeObjectStore};
-    use onrush_types::{ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, Label, RequestId, RuntimeKind};
-
-    use super::*;
-
-    struct Bench {
-        objects: Arc<FakeObjectStore>,
-        observed: Arc<ObservedObjects>,
-        queue: Arc<CallQueue>,
-        keys: Arc<FakeKeyValueStore>,
-    }
-
-    fn label(text: &str) -> Label {
-        text.parse().unwrap()
-    }
-
-    /// A function that is started by changes below `in/` of the store `photos.shop`.
-    async fn bench() -> Bench {
-        let catalog = FakeStore::new();
-        let name = FunctionName::new(label("shop"), label("thumbnail"));
-        let spec = FunctionSpec::new(RuntimeKind::Wasm, ArtifactRef { digest: Digest([7; 32]), size: 1 });
-        let trigger = json!({ "objects": { "store": "photos", "prefix": "in/" } });
-        let triggers = [(label("thumbnail"), serde_json::from_value(trigger).unwrap())].into();
-        for command in
-            [Command::PutFunction { name: name.clone(), spec, expected: None }, Command::SetTriggers { name, triggers }]
-        {
-            let proposal = Proposal { request: RequestId::new(), at_ms: 0, command };
-            catalog.commit(proposal, Duration::from_secs(1)).await.unwrap().accepted().unwrap();
-        }
-        let keys = Arc::new(FakeKeyValueStore::default());
-        let queue = queue(Config::default(), &keys, catalog.watch());
-        let objects = Arc::new(FakeObjectStore::default());
-        let clock = Arc::new(FakeClock::default());
-        let observed = ObservedObjects::new(objects.clone(), Arc::clone(&queue), catalog.watch(), clock);
-        Bench { objects, observed, queue, keys }
-    }
-
-    fn name(key: &str) -> ObjectName {
-        ObjectName { store: StoreName::new(label("shop"), label("photos")), key: key.parse().unwrap() }
-    }
-
-    fn photo() -> NewObject {
-        NewObject::new("image/png", Body::from("x"))
-    }
-
-    async fn calls(bench: &Bench) -> Vec<(InvocationId, CallRecord)> {
-        bench.queue.list(None, 0).await.unwrap().0
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn changes_below_the_prefix_start_the_function_once() {
-        let bench = bench().await;
-        bench.observed.put(&name("out/a"), photo()).await.unwrap();
-        assert!(calls(&bench).await.is_empty());
-        bench.observed.put(&name("in/a"), photo()).await.unwrap();
-        assert!(bench.observed.put_if(&name("in/a"), photo(), &Preconditions::absent()).await.is_err());
-        assert!(bench.observed.delete_if(&name("in/a"), &Preconditions::absent()).await.is_err());
-        assert_eq!(calls(&bench).await.len(), 1, "a refused upload is not an event");
-        assert_eq!(bench.observed.delete(&name("in/a")).await, Ok(true));
-        assert_eq!(bench.observed.delete(&name("in/a")).await, Ok(false));
-        let calls = calls(&bench).await;
-        assert_eq!(calls.len(), 2);
-        assert!(calls.iter().all(|(_, call)| call.function.to_string() == "thumbnail.shop"));
-        let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).remove(0);
-        assert!(trigger.announcements().await.unwrap().is_empty());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_event_whose_node_has_failed_is_found_later() {
-        let bench = bench().await;
-        bench.observed.put(&name("other"), photo()).await.unwrap();
-        for key in ["in/deleted", "in/kept"] {
-            bench.objects.put(&name(key), photo()).await.unwrap();
-            assert_eq!(bench.observed.announce(&name(key), ObjectChange::Delete).await.unwrap().len(), 1);
-        }
-        // The node ends here, before it has told anyone.
-        bench.objects.delete(&name("in/deleted")).await.unwrap();
-        let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).remove(0);
-        let follow = bench.observed.follow(&trigger);
-        assert!(tokio::time::timeout(Duration::from_secs(25), follow).await.is_err());
-        assert!(calls(&bench).await.is_empty(), "the node could still be at work");
-        assert!(tokio::time::timeout(Duration::from_secs(60), bench.observed.follow(&trigger)).await.is_err());
-        assert_eq!(calls(&bench).await.len(), 1);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn events_have_the_depth_of_their_change_even_if_they_are_found_later() {
-        let bench = bench().await;
-        let chained = bench.observed.at_depth(3).unwrap();
-        chained.put(&name("in/a"), photo()).await.unwrap();
-        chained.delete(&name("in/a")).await.unwrap();
-        let failing = ObservedObjects { depth: 3, ..ObservedObjects::clone(&bench.observed) };
-        failing.announce(&name("in/b"), ObjectChange::Delete).await.unwrap();
-        let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).remove(0);
-        assert!(tokio::time::timeout(Duration::from_secs(60), bench.observed.follow(&trigger)).await.is_err());
-        assert_eq!(calls(&bench).await.iter().map(|(_, call)| call.depth).collect::<Vec<_>>(), [3, 3, 3]);
-    }
-
-    #[tokio::test]
-    async fn an_event_that_cannot_be_stored_refuses_the_upload() {
-        let bench = bench().await;
-        bench.keys.set_down(true);
-        assert!(bench.observed.put(&name("in/a"), photo()).await.is_err());
-        assert_eq!(bench.objects.head(&name("in/a"), Consistency::Fresh).await, Ok(None));
-        bench.observed.put(&name("out/a"), photo()).await.unwrap();
-    }
-
-    #[test]
-    fn the_parts_of_multipart_uploads_start_only_triggers_that_ask_for_them() {
-        let observes = |prefix: &str, key| {
-            let trigger = ObjectsSpec { store: "files".parse().unwrap(), prefix: prefix.to_owned(), on: Vec::new() };
-            is_observed(&trigger, key, ObjectChange::Put)
-        };
-        assert!(observes("", "a") && observes("", "a/.multipart/1") && observes(".multipart/", ".multipart/id/1"));
-        assert!(!observes("", ".multipart/id/1") && !observes(".", ".multipart/id/upload"));
-    }
-
-    #[tokio::test]
-    async fn observed_objects_conform() {
-        check_object_store(&*bench().await.observed).await;
-    }
-}
+mod tests;

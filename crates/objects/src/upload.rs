@@ -1,6 +1,7 @@
-//! Bodies as streams for the store of the content. They end at a limit, and keep the reason of a failure.
+//! Bodies as streams for the store of the content. They end at a limit, and keep the reason of a failure. An upload
+//! ends with its client.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use futures::StreamExt as _;
 use http_body::Body as _;
@@ -10,10 +11,14 @@ use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_types::Code;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::sleep};
+use tokio_util::sync::CancellationToken;
 
 /// Uploads of up to this size are received before the space of their namespace is checked.
 pub(crate) const SMALL_UPLOAD: u64 = 1 << 20;
+
+/// Enough for a write that is in the log already, so that its event need not wait for the recovery.
+const ABANDONED_WRITE_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A body that is being uploaded.
 pub(crate) struct UploadBody {
@@ -64,6 +69,30 @@ pub(crate) fn read_body(body: Body, limit: u64) -> Result<UploadBody, StoreError
         })
     });
     Ok(UploadBody { bytes: bytes.boxed(), failure, large })
+}
+
+/// Runs the write of an object's name. If the client has gone, a write that is not decided soon is dropped, because it
+/// may be waiting for a leader and would then undo later writes.
+pub(crate) async fn write_unless_abandoned<T>(
+    abandoned: &CancellationToken,
+    write: impl Future<Output = Result<T, StoreError>>,
+) -> Result<T, StoreError> {
+    if abandoned.is_cancelled() {
+        return Err(client_gone());
+    }
+    let give_up = async {
+        abandoned.cancelled().await;
+        sleep(ABANDONED_WRITE_TIMEOUT).await;
+    };
+    tokio::select! {
+        biased;
+        written = write => written,
+        () = give_up => Err(StoreError::new(Code::OutcomeUnknown, "the client has disconnected during the write")),
+    }
+}
+
+pub(crate) fn client_gone() -> StoreError {
+    StoreError::new(Code::BadRequest, "the client has disconnected, so nothing was changed")
 }
 
 fn too_large(limit: u64) -> StoreError {

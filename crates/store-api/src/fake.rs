@@ -14,7 +14,7 @@ use bytes::Bytes;
 use onrush_invoke::Body;
 use onrush_kv::{Conflict, Consistency, KeyRange, MAX_PAGE_KEYS, StoreError};
 use onrush_seams::WallClock;
-use onrush_types::{Digest, StoreName};
+use onrush_types::{Code, Digest, StoreName};
 use sha2::{Digest as _, Sha256};
 
 use crate::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, UrlKey};
@@ -36,17 +36,23 @@ impl WallClock for FakeClock {
     }
 }
 
-/// Object stores in memory. All objects have the time 0, and none expires.
+/// Object stores in memory. None expires.
 #[derive(Default)]
 pub struct FakeObjectStore {
     objects: Mutex<BTreeMap<ObjectName, (ObjectInfo, Bytes)>>,
     last_depth: AtomicU32,
+    now_ms: AtomicU64,
 }
 
 impl FakeObjectStore {
     /// The depth that a caller has named last.
     pub fn last_depth(&self) -> u32 {
         self.last_depth.load(SeqCst)
+    }
+
+    /// Sets the time of the next objects, which is 0 at first.
+    pub fn set_time(&self, now_ms: u64) {
+        self.now_ms.store(now_ms, SeqCst);
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ObjectName, (ObjectInfo, Bytes)>> {
@@ -65,12 +71,15 @@ impl ObjectStore for FakeObjectStore {
         let limit = object.max_bytes.map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));
         let bytes = object.body.collect(limit).await;
         let bytes = bytes.map_err(|error| StoreError::new(error.code, error.message))?;
+        if object.abandoned.is_cancelled() {
+            return Err(StoreError::new(Code::BadRequest, "the client has disconnected"));
+        }
         let info = ObjectInfo {
             digest: Digest(Sha256::digest(&bytes).into()),
             size: bytes.len() as u64,
             content_type: object.content_type,
             headers: object.headers,
-            modified_ms: 0,
+            modified_ms: self.now_ms.load(SeqCst),
             expires_ms: object.expires_ms,
         };
         let mut objects = self.lock();

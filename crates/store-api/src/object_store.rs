@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError};
 use onrush_types::{Digest, StoreName};
+use tokio_util::sync::CancellationToken;
 
 use crate::{ObjectHeaders, Preconditions, Validators};
 
@@ -55,13 +56,17 @@ pub struct NewObject {
     pub max_bytes: Option<u64>,
     /// When it expires, in milliseconds since 1970.
     pub expires_ms: Option<u64>,
+    /// Cancelled when the client has gone, if the upload runs in a task of its own. Unlike a dropped upload, it then
+    /// tells whether it may have stored the object.
+    pub abandoned: CancellationToken,
 }
 
 impl NewObject {
     /// A permanent object without further headers, and without a size limit of its own.
     pub fn new(content_type: impl Into<String>, body: Body) -> Self {
         let content_type = content_type.into();
-        Self { content_type, headers: ObjectHeaders::default(), body, max_bytes: None, expires_ms: None }
+        let abandoned = CancellationToken::new();
+        Self { content_type, headers: ObjectHeaders::default(), body, max_bytes: None, expires_ms: None, abandoned }
     }
 }
 

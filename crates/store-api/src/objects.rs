@@ -7,6 +7,7 @@ use http::{
 use onrush_invoke::Body;
 use onrush_kv::StoreError;
 use onrush_types::{Code, StoreName};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     NewObject, ObjectHeaders, ObjectInfo, ObjectName, ObjectPage, ObjectStore, Preconditions, StateAccess,
@@ -37,6 +38,8 @@ pub(crate) struct UploadTerms<'a> {
     pub(crate) media_type: Option<&'a str>,
     pub(crate) max_bytes: Option<u64>,
     pub(crate) expires_ms: Option<u64>,
+    /// See [`NewObject::abandoned`].
+    pub(crate) abandoned: CancellationToken,
 }
 
 pub(crate) async fn answer(
@@ -99,10 +102,10 @@ pub(crate) async fn upload(
     let conditions = Preconditions::for_write(request_headers)?;
     let headers = ObjectHeaders::from_request(request_headers)?;
     let body = verify_body(request_headers, body)?;
-    let UploadTerms { media_type, max_bytes, expires_ms } = terms;
+    let UploadTerms { media_type, max_bytes, expires_ms, abandoned } = terms;
     let (content_type, body) = choose_type(media_type, read_content_type(request_headers)?, body).await?;
 
-    let object = NewObject { content_type, headers, body, max_bytes, expires_ms };
+    let object = NewObject { content_type, headers, body, max_bytes, expires_ms, abandoned };
     match objects.put_if(name, object, &conditions).await {
         Err(StoreError::Conflict(_)) => Ok(conflict_response(name, &conditions)),
         stored => Ok(stored_response(&stored?)),

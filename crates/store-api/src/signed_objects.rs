@@ -11,6 +11,7 @@ use onrush_invoke::Body;
 use onrush_kv::{Consistency, KeyValueStore, StoreError};
 use onrush_seams::WallClock;
 use onrush_types::Code;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     ObjectInfo, ObjectStore,
@@ -63,10 +64,13 @@ impl SignedObjects {
         let (parts, body) = request.into_parts();
         match (grant.action, &grant.nonce) {
             (UrlAction::Get, _) => self.download(grant, &parts).await,
-            (UrlAction::Put, None) => self.upload(grant, &parts.headers, body).await,
+            (UrlAction::Put, None) => self.upload(grant, &parts.headers, body, CancellationToken::new()).await,
             (UrlAction::Put, Some(nonce)) => {
                 // In a task, so that an upload whose client disconnects still frees its URL.
-                let task = tokio::spawn(self.clone().upload_once(grant.clone(), nonce.clone(), parts.headers, body));
+                let abandoned = CancellationToken::new();
+                let _waiting = abandoned.clone().drop_guard();
+                let upload = self.clone().upload_once(grant.clone(), nonce.clone(), parts.headers, body, abandoned);
+                let task = tokio::spawn(upload);
                 task.await.map_err(|_| StoreError::new(Code::OutcomeUnknown, "the node stopped during the upload"))?
             }
         }
@@ -78,8 +82,9 @@ impl SignedObjects {
         nonce: String,
         headers: HeaderMap,
         body: Body,
+        abandoned: CancellationToken,
     ) -> Result<Response<Body>, StoreError> {
-        upload_once(&*self.keys, &grant, &nonce, self.upload(&grant, &headers, body)).await
+        upload_once(&*self.keys, &grant, &nonce, self.upload(&grant, &headers, body, abandoned)).await
     }
 
     async fn download(&self, grant: &UrlGrant, request: &Parts) -> Result<Response<Body>, StoreError> {
@@ -108,7 +113,13 @@ impl SignedObjects {
         self.objects.head(&grant.name, Consistency::Fresh).await?.ok_or_else(|| not_found(&grant.name))
     }
 
-    async fn upload(&self, grant: &UrlGrant, headers: &HeaderMap, body: Body) -> Result<Response<Body>, StoreError> {
+    async fn upload(
+        &self,
+        grant: &UrlGrant,
+        headers: &HeaderMap,
+        body: Body,
+        abandoned: CancellationToken,
+    ) -> Result<Response<Body>, StoreError> {
         if headers.contains_key(CUSTOM_METADATA) {
             return Err(bad_request(format!("a signed URL cannot set {CUSTOM_METADATA}; remove that header")));
         }
@@ -116,6 +127,7 @@ impl SignedObjects {
             media_type: grant.media_type.as_deref(),
             max_bytes: grant.max_bytes,
             expires_ms: grant.ttl_seconds.map(|ttl| self.clock.now_ms().saturating_add(ttl.saturating_mul(1_000))),
+            abandoned,
         };
         let mut response = upload(&*self.objects, &grant.name, terms, headers, body).await?;
         if response.status() == StatusCode::NO_CONTENT {

@@ -118,6 +118,26 @@ async fn an_object_is_read_back_as_a_whole_and_in_parts() {
 }
 
 #[tokio::test]
+async fn an_upload_whose_client_leaves_after_the_last_byte_is_not_stored() {
+    let fixture = Fixture::new().await;
+    let first = fixture.put("a", "first").await.unwrap();
+    let abandoned = CancellationToken::new();
+    let client = abandoned.clone();
+    let mut chunks = [Ok::<_, BodyError>(Frame::data(Bytes::from("cancelled")))].into_iter();
+    let frames = std::iter::from_fn(move || {
+        let chunk = chunks.next();
+        if chunk.is_none() {
+            client.cancel();
+        }
+        chunk
+    });
+    let object = NewObject { abandoned, ..new_object(Body::stream(StreamBody::new(stream::iter(frames)))) };
+
+    assert_eq!(fixture.store.put(&name("a"), object).await.unwrap_err().code(), Code::BadRequest);
+    assert_eq!(fixture.find("a").await, Some(first));
+}
+
+#[tokio::test]
 async fn the_store_conforms() {
     check_object_store(&*Fixture::new().await.store).await;
 }

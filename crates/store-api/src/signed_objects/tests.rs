@@ -193,3 +193,19 @@ async fn a_single_use_url_stores_one_upload_and_survives_refused_ones() {
     let next = fixture.sign_grant(&UrlGrant { nonce: Some("n2".to_owned()), ..once });
     assert_eq!(upload(&next, None, "two").await, Ok(200));
 }
+
+#[tokio::test]
+async fn a_single_use_upload_whose_client_has_gone_stores_nothing_and_frees_its_url() {
+    let fixture = Fixture::new();
+    let once = UrlGrant { nonce: Some("n1".to_owned()), ..grant(UrlAction::Put) };
+    let url = fixture.sign_grant(&once);
+    let mut upload = Box::pin(fixture.send(Method::PUT, &url, None, "cancelled"));
+    assert!(futures::poll!(&mut upload).is_pending());
+    drop(upload);
+    while tokio::runtime::Handle::current().metrics().num_alive_tasks() > 0 {
+        tokio::task::yield_now().await;
+    }
+
+    assert_eq!(fixture.objects.head(&once.name, Consistency::Fresh).await, Ok(None));
+    assert_eq!(fixture.send(Method::PUT, &url, None, "again").await.unwrap().status(), 200);
+}

@@ -71,7 +71,7 @@ impl Container {
         let object = self.find(&key).await?;
         let body = self.objects.read(&object, None).await?;
         let ObjectInfo { content_type, headers, expires_ms, .. } = object;
-        let copy = NewObject { content_type, headers, body, max_bytes: None, expires_ms };
+        let copy = NewObject { headers, expires_ms, ..NewObject::new(content_type, body) };
         target.objects.put(&target.object(&target_key)?, copy).await.map(drop)
     }
 
