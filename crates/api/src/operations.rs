@@ -42,6 +42,7 @@ pub use onrush_catalog::SECRETS_PER_NAMESPACE;
 use onrush_catalog::{Catalog, Command, Function, Outcome, Proposal};
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
     apps::{ReleaseChange, ReleaseMigrations, ReleaseOptions, ReleaseRequest, Released},
@@ -174,7 +175,27 @@ impl Api {
         self.run_owned(permit, with_author(work)).await
     }
 
-    /// The same for a change that has its permit already. It is boxed, because each wrapper would copy it.
+    /// Like [`Self::run_owned`], but drops the work when the client disconnects, so that it cannot undo what the client
+    /// does next.
+    async fn run_while_awaited<T: Send + 'static>(
+        self: &Arc<Self>,
+        permit: OwnedSemaphorePermit,
+        work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let disconnected = CancellationToken::new();
+        let _waiting = disconnected.clone().drop_guard();
+        let work = Box::pin(work);
+        self.run_owned(permit, async move {
+            tokio::select! {
+                biased;
+                () = disconnected.cancelled() => Err(ApiError::new(Code::OutcomeUnknown, "the client has disconnected")),
+                outcome = work => outcome,
+            }
+        })
+        .await
+    }
+
+    /// Like [`Self::owned`], for a change that has its permit already. It is boxed, because each wrapper would copy it.
     fn run_owned<T: Send + 'static>(
         self: &Arc<Self>,
         permit: OwnedSemaphorePermit,

@@ -8,7 +8,6 @@ use onrush_catalog::Catalog;
 use onrush_invoke::Deadline;
 use onrush_sql::{Caller, Database, MigrationListener, Migrations, Migrator, SqlRequest, Statement};
 use onrush_types::{Code, DatabaseName, DatabaseSpec, Label};
-use tokio_util::sync::CancellationToken;
 
 use super::{Progress, WARNING_STEP, acquire_permit};
 use crate::{
@@ -67,13 +66,8 @@ impl Api {
         let database = find_database(&*self.catalog(false).await?, name)?;
         let permit = acquire_permit(&self.queries, "queries")?;
         let databases = Arc::clone(&self.parts.databases);
-        let disconnected = CancellationToken::new();
-        let _guard = disconnected.clone().drop_guard();
-        self.run_owned(permit, async move {
-            let query =
-                Box::pin(databases.execute(&database, Caller::Operator, request, Deadline::after(QUERY_TIMEOUT)));
-            let outcome = disconnected.run_until_cancelled(query).await;
-            let outcome = outcome.ok_or_else(|| ApiError::new(Code::OutcomeUnknown, "the client has disconnected"))?;
+        self.run_while_awaited(permit, async move {
+            let outcome = databases.execute(&database, Caller::Operator, request, Deadline::after(QUERY_TIMEOUT)).await;
             outcome.map_err(|error| error.describe().into())
         })
         .await

@@ -81,7 +81,7 @@ impl Api {
             }
             Ok(response)
         };
-        self.run_owned(permit, work).await
+        self.run_while_awaited(permit, work).await
     }
 
     /// The value of a key.
@@ -120,7 +120,7 @@ impl Api {
         self.allow_write(change, &store, write.key.as_str())?;
         let keys = Arc::clone(&self.parts.state.keys);
         let permit = acquire_permit(&self.store_writes, "writes to stores")?;
-        self.run_owned(permit, async move { Ok(keys.write(&store, vec![write]).await?) }).await
+        self.run_while_awaited(permit, async move { Ok(keys.write(&store, vec![write]).await?) }).await
     }
 
     /// Key-value stores of one namespace, or of all that the caller may read, by name.

@@ -149,3 +149,15 @@ async fn keys_under_the_name_of_the_internal_object_store_are_ordinary_keys() {
     assert!(text(send(&bench, "GET /v1/stores", "", "").await).await.contains("onrush-calls"));
     assert_eq!(send(&bench, "GET /v1/objects/onrush-calls", "", "").await.status(), 403);
 }
+
+#[tokio::test]
+async fn a_write_whose_client_has_gone_is_not_made() {
+    let bench = bench();
+    let mut write = Box::pin(send(&bench, "PUT /v1/keys/sessions/a", "", "cancelled"));
+    while bench.api.tasks.is_empty() {
+        assert!(futures::poll!(&mut write).is_pending());
+    }
+    drop(write);
+    bench.api.drained().await;
+    assert_eq!(send(&bench, "GET /v1/keys/sessions/a", "", "").await.status(), 404);
+}
