@@ -31,7 +31,9 @@ impl ProposeError {
     }
 
     pub(crate) fn outcome_unknown(why: &str) -> Self {
-        Self::OutcomeUnknown(format!("{why}; it may have taken effect, look before you repeat it"))
+        Self::OutcomeUnknown(format!(
+            "{why}; it may have taken effect or may still do so, so repeat it only with the same request id or condition"
+        ))
     }
 }
 

@@ -13,22 +13,29 @@ use crate::{
 };
 
 impl<S: StateMachine> RaftGroup<S> {
-    /// Sends a proposal to the leader, which decides or refuses it, but does not forward it again.
+    /// Sends a proposal to the leader, which decides or refuses it, but does not forward it again. It refuses one that
+    /// arrives after `expiry`, when the first of its callers gives up.
     pub(crate) async fn forward_proposal(
         &self,
         leader: NodeId,
         commands: &[S::Command],
+        expiry: Instant,
         deadline: Instant,
     ) -> Result<CommittedBatch<S>, CallFailure> {
         let channel = self.network.channel(leader).map_err(|status| CallFailure::not_sent(status.message()))?;
-        let mut client = CatalogClient::new(channel).max_decoding_message_size(self.config.max_message_bytes());
+        let client = CatalogClient::new(channel).max_decoding_message_size(self.config.max_message_bytes());
         let deadline = deadline.min(Instant::now() + self.config.forward_timeout);
         let request = CommitRequest {
             commands: commands.iter().map(|command| Bytes::from(S::encode_command(command))).collect(),
             timeout_ms: to_millis(deadline.saturating_duration_since(Instant::now())),
             group: self.member.group.0,
         };
-        let reply = match timeout_at(deadline, client.commit(request)).await {
+        let send = self.proposals.leader_clocks.send(leader, expiry.min(deadline), move |dated| {
+            let mut client = client.clone();
+            let request = dated.map(|()| request.clone());
+            async move { client.commit(request).await }
+        });
+        let reply = match timeout_at(deadline, send).await {
             Ok(reply) => reply.map_err(|status| self.classify_failure(&status))?.into_inner(),
             Err(_) => return Err(CallFailure::Unknown { why: no_reply(leader) }),
         };

@@ -12,7 +12,7 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_types::{ClusterVersion, Code, NodeId};
-use onrush_wire_error::code_status;
+use onrush_wire_error::{ArrivalClock, code_status};
 use openraft::raft::AppendEntriesResponse;
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
@@ -72,7 +72,7 @@ impl GroupRegistry {
         self: &Arc<Self>,
         max_message_bytes: usize,
     ) -> (RaftServer<PeerService>, CatalogServer<PeerService>) {
-        let service = || PeerService { groups: Arc::clone(self) };
+        let service = || PeerService { groups: Arc::clone(self), clock: ArrivalClock::default() };
         let raft = RaftServer::new(service())
             .max_decoding_message_size(max_message_bytes)
             .max_encoding_message_size(max_message_bytes);
@@ -91,6 +91,7 @@ impl GroupRegistry {
 /// Passes requests to their group.
 pub struct PeerService {
     groups: Arc<GroupRegistry>,
+    clock: ArrivalClock,
 }
 
 #[tonic::async_trait]
@@ -131,8 +132,11 @@ impl Catalog for PeerService {
         &self,
         request: Request<messages::CommitRequest>,
     ) -> Result<Response<messages::CommitReply>, Status> {
-        let request = request.into_inner();
-        self.groups.find(request.group)?.commit(request).await.map(Response::new)
+        let commit = |mut request: messages::CommitRequest, transit_ms| async move {
+            request.timeout_ms = request.timeout_ms.saturating_sub(transit_ms);
+            self.groups.find(request.group)?.commit(request).await
+        };
+        self.clock.serve(request, commit).await
     }
 
     async fn read_index(

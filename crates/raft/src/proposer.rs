@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_types::{Backoff, Code, NodeId};
+use onrush_wire_error::PeerClocks;
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TrySendError, oneshot},
@@ -28,13 +29,19 @@ pub(crate) struct ProposalQueue<S: StateMachine> {
     sender: mpsc::Sender<PendingProposal<S>>,
     receiver: Mutex<Option<mpsc::Receiver<PendingProposal<S>>>>,
     free_bytes: Arc<Semaphore>,
+    pub(crate) leader_clocks: PeerClocks,
 }
 
 impl<S: StateMachine> ProposalQueue<S> {
     pub(crate) fn new(config: &GroupConfig) -> Self {
         let (sender, receiver) = mpsc::channel(config.queue);
         let bytes = usize::try_from(config.queue_bytes.0).unwrap_or(usize::MAX >> 3);
-        Self { sender, receiver: Mutex::new(Some(receiver)), free_bytes: Arc::new(Semaphore::new(bytes)) }
+        Self {
+            sender,
+            receiver: Mutex::new(Some(receiver)),
+            free_bytes: Arc::new(Semaphore::new(bytes)),
+            leader_clocks: PeerClocks::default(),
+        }
     }
 
     /// The end that [`run`] reads; `None` if it was taken before.
@@ -122,8 +129,8 @@ pub(crate) async fn run<S: StateMachine>(
 
 impl<S: StateMachine> RaftGroup<S> {
     /// Proposes commands, which share one entry, and returns their outcomes once they are committed. They may not be
-    /// applied on this node yet; see [`wait_until_applied`](Self::wait_until_applied). Dropping the future cancels
-    /// nothing.
+    /// applied on this node yet; see [`wait_until_applied`](Self::wait_until_applied). Dropping the future ends the
+    /// attempts, but commands that were sent may still be committed.
     ///
     /// # Errors
     /// [`ProposeError`] tells whether the commands may have taken effect.
@@ -212,7 +219,8 @@ impl<S: StateMachine> RaftGroup<S> {
                 refuse_forwarded(&mut batch, self.leader(), may_be_in_log);
             }
             let now = Instant::now();
-            batch.retain(|proposal| proposal.deadline > now && proposal.log_presence.begin_sending());
+            let is_awaited = |proposal: &PendingProposal<S>| proposal.deadline > now && !proposal.reply.is_closed();
+            batch.retain(|proposal| is_awaited(proposal) && proposal.log_presence.begin_sending());
             let Some(deadline) = batch.iter().map(|proposal| proposal.deadline).max() else { return };
             match self.attempt(route, &batch, deadline).await {
                 ProposalAttempt::Committed(committed) => return reply_all(batch, committed),
@@ -241,6 +249,7 @@ impl<S: StateMachine> RaftGroup<S> {
     async fn attempt(&self, route: LeaderRoute, batch: &[PendingProposal<S>], deadline: Instant) -> ProposalAttempt<S> {
         let mut commands: Vec<S::Command> =
             batch.iter().flat_map(|proposal| proposal.commands.iter().cloned()).collect();
+        let expiry = batch.iter().map(|proposal| proposal.deadline).fold(deadline, Instant::min);
         match route {
             LeaderRoute::Local => {
                 if let Some(stamp) = self.stamper.get() {
@@ -248,7 +257,7 @@ impl<S: StateMachine> RaftGroup<S> {
                 }
                 self.append_locally(&commands, deadline).await
             }
-            LeaderRoute::Remote(leader) => match self.forward_proposal(leader, &commands, deadline).await {
+            LeaderRoute::Remote(leader) => match self.forward_proposal(leader, &commands, expiry, deadline).await {
                 Ok(committed) => ProposalAttempt::Committed(committed),
                 Err(CallFailure::Unknown { why }) => ProposalAttempt::Unknown(why),
                 Err(CallFailure::NotProcessed { why, code, leader }) => {

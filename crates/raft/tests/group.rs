@@ -38,6 +38,8 @@ struct MemoryNetwork {
     better_leaders: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Nodes that get no requests, while their own are answered.
     firewalled: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// Forwarded proposals arrive this late, also if their sender has given up.
+    commit_delay: Arc<Mutex<Duration>>,
     /// The wanted members; nodes 1 to 3 if there are none.
     wanted: Arc<Mutex<BTreeSet<NodeId>>>,
 }
@@ -47,9 +49,17 @@ impl PeerNetwork for MemoryNetwork {
         let services = self.services.lock().get(&peer).cloned();
         let services = services.ok_or_else(|| Status::unavailable(format!("node {peer} is down")))?;
         let round_trip = if self.firewalled.lock().contains(&peer) { Duration::from_hours(1) } else { self.round_trip };
+        let commit_delay = *self.commit_delay.lock();
         Ok(box_channel(tower::service_fn(move |request: http::Request<Body>| {
             let services = services.clone();
             async move {
+                if !commit_delay.is_zero() && request.uri().path().ends_with("/Commit") {
+                    let deliver = async move {
+                        sleep(commit_delay).await;
+                        services.oneshot(request).await
+                    };
+                    return tokio::spawn(deliver).await.unwrap();
+                }
                 sleep(round_trip).await;
                 services.oneshot(request).await
             }
@@ -214,6 +224,26 @@ async fn distant_nodes_accept_changes_and_reads() {
     assert_eq!(first.add(1, 5).await, 5);
     assert_eq!(second.add(2, 3).await, 8);
     assert_eq!(second.total().await, 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_does_not_take_effect_after_its_caller_has_given_up() {
+    let network = MemoryNetwork::default();
+    let [first, second, _third] = start_three(&[(); 3].map(|()| MemoryDisk::new()), &network).await;
+    assert_eq!(second.add(1, 1).await, 1);
+    let addition = |request| vec![Addition { request, amount: 10 }];
+
+    *network.commit_delay.lock() = Duration::from_secs(10);
+    second.group.propose(addition(2), Instant::now() + Duration::from_secs(5)).await.unwrap_err();
+    sleep(TIMEOUT).await;
+    assert_eq!(first.total().await, 1, "the proposal has arrived after its deadline");
+
+    let dropped = timeout(Duration::from_millis(100), second.group.propose(addition(3), Instant::now() + TIMEOUT));
+    dropped.await.unwrap_err();
+    *network.commit_delay.lock() = Duration::ZERO;
+    sleep(TIMEOUT).await;
+    assert_eq!(first.total().await, 1, "the proposal was sent again without a caller");
+    assert_eq!(second.add(4, 1).await, 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,12 +3,14 @@
 use onrush_types::Code;
 use tonic::{Code as Grpc, Status};
 
+use crate::long_message::shorten;
+
 /// The metadata key of the exact code's name.
 const CODE_KEY: &str = "onrush-code";
 
-/// A status with this code.
+/// A status with this code. A long message is shortened.
 pub fn code_status(code: Code, message: impl Into<String>) -> Status {
-    let mut status = Status::new(Grpc::from(code.properties().grpc), message);
+    let mut status = Status::new(Grpc::from(code.properties().grpc), shorten(message.into()));
     if let Ok(value) = code.name().parse() {
         status.metadata_mut().insert(CODE_KEY, value);
     }

@@ -5,9 +5,11 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use onrush_kv::StoreError;
 use onrush_types::{ClusterId, Code, NodeId};
+use onrush_wire_error::{ArrivalClock, PeerClocks};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::{StoreReply, StoreRequest};
+use super::{StoreOperation, StoreReply, StoreRequest};
 use crate::{
     code_status,
     internal::{self, stores_client::StoresClient as GrpcClient, stores_server},
@@ -36,12 +38,13 @@ pub struct StoresService {
     stores: Arc<dyn LocalStores>,
     cluster: ClusterId,
     me: NodeId,
+    clock: ArrivalClock,
 }
 
 impl StoresService {
     /// The gRPC service.
     pub fn server(stores: Arc<dyn LocalStores>, cluster: ClusterId, me: NodeId) -> stores_server::StoresServer<Self> {
-        stores_server::StoresServer::new(Self { stores, cluster, me })
+        stores_server::StoresServer::new(Self { stores, cluster, me, clock: ArrivalClock::default() })
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
@@ -54,10 +57,14 @@ impl stores_server::Stores for StoresService {
         request: Request<internal::StoreRequest>,
     ) -> Result<Response<internal::StoreReply>, Status> {
         check_identity(&request, self.cluster, self.me)?;
-        let reply = self.stores.execute(request.into_inner().try_into()?).await;
-        // Outcomes are replies, so an error is never a conflict.
-        let reply = reply.map_err(|error| code_status(error.code(), error.to_string()))?;
-        Ok(Response::new((&reply).into()))
+        let execute = |mut request: internal::StoreRequest, transit_ms| async move {
+            request.timeout_ms = request.timeout_ms.saturating_sub(transit_ms);
+            let reply = self.stores.execute(request.try_into()?).await;
+            // Outcomes are replies, so an error is never a conflict.
+            let reply = reply.map_err(|error| code_status(error.code(), error.to_string()))?;
+            Ok(internal::StoreReply::from(&reply))
+        };
+        self.clock.serve(request, execute).await
     }
 }
 
@@ -65,12 +72,13 @@ impl stores_server::Stores for StoresService {
 #[derive(Clone)]
 pub struct StoresClient {
     peers: PeerChannels,
+    clocks: Arc<PeerClocks>,
 }
 
 impl StoresClient {
     /// A client that uses these channels.
-    pub const fn new(peers: PeerChannels) -> Self {
-        Self { peers }
+    pub fn new(peers: PeerChannels) -> Self {
+        Self { peers, clocks: Arc::default() }
     }
 
     /// See [`LocalStores::execute`].
@@ -81,12 +89,21 @@ impl StoresClient {
         let error = |code, status: &Status| StoreError::new(code, format!("node {node}: {}", status.message()));
         let failed = |status: Status| error(failure_code(&status), &status);
         let channel = self.peers.channel(node).map_err(|status| error(Code::Unavailable, &status))?;
-        let mut client = GrpcClient::new(channel)
+        let client = GrpcClient::new(channel)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
-        let mut message = Request::new(internal::StoreRequest::from(request));
-        message.set_timeout(request.timeout + RESPONSE_GRACE);
-        let reply = client.execute(message).await.map_err(failed)?.into_inner();
+        let call = |dated: Request<()>| {
+            let mut client = client.clone();
+            let mut message = dated.map(|()| internal::StoreRequest::from(request));
+            message.set_timeout(request.timeout + RESPONSE_GRACE);
+            async move { client.execute(message).await }
+        };
+        let reply = if matches!(request.operation, StoreOperation::Write(_)) {
+            self.clocks.send(node, Instant::now() + request.timeout, call).await
+        } else {
+            call(Request::new(())).await
+        };
+        let reply = reply.map_err(failed)?.into_inner();
         StoreReply::try_from(reply).map_err(|error| StoreError::new(Code::Internal, error.to_string()))
     }
 }
