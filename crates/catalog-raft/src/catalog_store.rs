@@ -25,7 +25,7 @@ impl CatalogStore for Consensus {
         }
         if let Err(refusal) = self.check_catalog_size(&proposal).await {
             let revision = self.catalog.borrow().revision;
-            return Ok(Committed { revision, outcome: Outcome::Refused(refusal) });
+            return Ok(Committed::new(revision, Outcome::Refused(refusal)));
         }
         let committed = self.group.propose(vec![proposal], deadline).await;
         let committed = committed.map_err(|failure| to_commit_error(failure.error))?;
@@ -36,8 +36,7 @@ impl CatalogStore for Consensus {
             return Ok(outcome);
         }
         Err(CommitError::OutcomeUnknown(format!(
-            "the cluster has committed the change (entry {}), but this node has not applied it in time; look before \
-             you repeat it",
+            "the cluster has committed the change (entry {}), but this node has not applied it in time",
             committed.index
         )))
     }
@@ -82,7 +81,7 @@ impl Consensus {
                 | Outcome::Refused(_) => None,
             }
         };
-        refusal.map(|refusal| Committed { revision: catalog.revision, outcome: Outcome::Refused(refusal) })
+        refusal.map(|refusal| Committed::new(catalog.revision, Outcome::Refused(refusal)))
     }
 
     /// Waits until this node's catalog has this revision. Returns the revision that it has then, which is lower after

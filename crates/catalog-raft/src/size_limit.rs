@@ -24,7 +24,7 @@ impl Consensus {
             return Ok(());
         }
         let mut why = format!("this change has {size} bytes; the catalog takes at most {largest}");
-        if matches!(proposal.command, Command::ApplyRelease(_)) {
+        if matches!(proposal.command.inner(), Command::ApplyRelease(_)) {
             why.push_str(
                 ". Settings in [defaults] count once per function: move large variables into a file of the package, \
                  or split the application",

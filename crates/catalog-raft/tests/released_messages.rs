@@ -87,7 +87,7 @@ impl PeerNetwork for OldMember {
 }
 
 fn outcome() -> Committed {
-    Committed { revision: Revision(7), outcome: Outcome::NodeAllocated(NodeId(3)) }
+    Committed::new(Revision(7), Outcome::NodeAllocated(NodeId(3)))
 }
 
 fn form_cluster() -> Proposal {

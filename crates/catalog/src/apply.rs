@@ -5,6 +5,8 @@
 //! a refusal is stored with it (`Catalog::requests`), but no rule reads it, so builds may word it differently.
 //! The golden files of `proto` contain a few of these texts.
 
+use std::sync::Arc;
+
 use onrush_types::{ClusterId, ClusterVersion, Code, CodedError, Feature};
 
 use self::nodes::NewNode;
@@ -31,7 +33,10 @@ impl Catalog {
             return first.clone();
         }
         let routes = self.routes.clone();
-        let outcome = match self.execute(proposal) {
+        let before = self.revision;
+        let executed =
+            self.check_formed(&proposal.command).and_then(|()| self.execute(&proposal.command, proposal.at_ms));
+        let outcome = match executed {
             Ok(Effect::Changed(outcome)) => {
                 self.withhold_files(&routes);
                 self.revision = self.revision.next();
@@ -40,7 +45,10 @@ impl Catalog {
             Ok(Effect::Unchanged(outcome)) => outcome,
             Err(refusal) => Outcome::Refused(refusal),
         };
-        let committed = Committed { revision: self.revision, outcome };
+        let mut committed = Committed::new(self.revision, outcome);
+        if let Command::Requested(request) = &proposal.command {
+            committed.receipt = Some(Arc::new(self.issue_receipt(request, self.revision != before, proposal.at_ms)));
+        }
         self.remember(proposal, committed.clone());
         committed
     }
@@ -60,18 +68,26 @@ impl Catalog {
         }
     }
 
-    fn execute(&mut self, proposal: &Proposal) -> Result<Effect, CodedError> {
-        if self.cluster.is_none() && !matches!(proposal.command, Command::FormCluster { .. }) {
+    fn check_formed(&self, command: &Command) -> Result<(), CodedError> {
+        if self.cluster.is_none() && !matches!(command, Command::FormCluster { .. }) {
             return Err(refuse(Code::Unavailable, "the cluster is not formed yet; wait for its first node"));
         }
-        match &proposal.command {
+        Ok(())
+    }
+
+    fn execute(&mut self, command: &Command, at_ms: u64) -> Result<Effect, CodedError> {
+        match command {
+            Command::Requested(request) => {
+                self.check_unchanged(&request.seen, &request.command)?;
+                self.execute(&request.command, at_ms)
+            }
             Command::FormCluster { cluster, voters, name, peer, roles } => {
                 let founder = NewNode { name, peer, roles: *roles };
                 self.form(*cluster, *voters, founder)
             }
             Command::AllocateNode { name, peer, roles, token } => {
                 let node = NewNode { name, peer, roles: *roles };
-                self.allocate(node, token.as_ref(), proposal.at_ms)
+                self.allocate(node, token.as_ref(), at_ms)
             }
             Command::UpdateNode { node, peer, roles } => self.update_node(*node, peer, *roles),
             Command::SetZone { node, zone } => self.set_zone(*node, zone.as_deref()),
@@ -82,7 +98,7 @@ impl Catalog {
             Command::SetLevel { level, held } => self.set_level(*level, *held),
             Command::FormGroup { group, founder } => self.form_group(*group, *founder),
             Command::ConfirmGroup { group, founder } => self.confirm_group(*group, *founder),
-            Command::PutFunction { name, spec, expected } => self.put_function(name, spec, *expected, proposal.at_ms),
+            Command::PutFunction { name, spec, expected } => self.put_function(name, spec, *expected, at_ms),
             Command::RemoveFunction { name, with_routes } => self.remove_function(name, *with_routes),
             Command::Publish { name, annotations, expected } => self.publish(name, annotations, *expected),
             Command::RemoveRelease { name, release } => self.remove_release(name, *release),
@@ -92,23 +108,23 @@ impl Catalog {
             Command::RemoveAlias { name, alias } => self.remove_alias(name, alias),
             Command::SetCap { name, cap } => self.set_cap(name, *cap),
             Command::Annotate { name, changes, expected } => self.annotate(name, changes, expected.as_ref()),
-            Command::SetTriggers { name, triggers } => self.set_triggers(name, triggers, proposal.at_ms),
+            Command::SetTriggers { name, triggers } => self.set_triggers(name, triggers, at_ms),
             Command::SetRoute { name, spec, needs_idempotence, expected } => {
                 self.set_route_by_hand(name, spec, *needs_idempotence, *expected)
             }
             Command::RemoveRoute { name } => self.remove_route(name),
             Command::AddToken { name, hash, grant, life_ms, rate } => {
-                self.add_token(name, *hash, grant, *rate, *life_ms, proposal.at_ms)
+                self.add_token(name, *hash, grant, *rate, *life_ms, at_ms)
             }
             Command::RemoveToken { name } => self.remove_token(name),
-            Command::SetSecret { name, value } => self.set_secret(name, value, proposal.at_ms),
+            Command::SetSecret { name, value } => self.set_secret(name, value, at_ms),
             Command::RemoveSecret { name } => self.remove_secret(name),
             Command::AnnounceKey { current, next } => self.announce_key(*current, *next),
             Command::ActivateKey { key } => self.activate_key(*key),
             Command::ReencryptSecret { name, changed, value } => self.reencrypt_secret(name, *changed, value),
             Command::RetireKey { key } => self.retire_key(*key),
             Command::EndEra { era, latest_ms } => Ok(self.end_era(*era, *latest_ms)),
-            Command::ApplyRelease(plan) => self.apply_release(plan, proposal.at_ms),
+            Command::ApplyRelease(plan) => self.apply_release(plan, at_ms),
             Command::ForgetApp { name } => self.forget_app(name),
             Command::SetWorkflow { name, spec: Some(spec) } => self.set_workflow(name, spec),
             Command::SetWorkflow { name, spec: None } => self.remove_workflow(name),

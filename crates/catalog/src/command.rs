@@ -1,8 +1,8 @@
 //! Commands: the only way to change the catalog.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use crate::{AppName, Grant, ReleasePlan};
+use crate::{AppName, ClientRequest, Grant, Receipt, ReleasePlan};
 use onrush_types::{
     AliasTarget, Annotations, ClusterId, ClusterVersion, CodedError, Digest, EncryptedValue, FunctionName,
     FunctionSpec, KeyId, Label, NodeId, Rate, ReleaseNumber, RequestId, Revision, Roles, RouteName, RouteSpec,
@@ -293,6 +293,8 @@ pub enum Command {
         /// False revokes the grant, and removes the namespace's triggers on the stream.
         is_granted: bool,
     },
+    /// Another command on behalf of a client. Its outcome has a [`Receipt`].
+    Requested(Box<ClientRequest>),
 }
 
 /// The annotations of a function whose names begin with a prefix, as a client has read them.
@@ -324,6 +326,7 @@ impl Command {
             | Self::SetRoute { .. }
             | Self::ClaimNamespace { .. }
             | Self::SetSecret { .. } => true,
+            Self::Requested(request) => request.command.grows_catalog(),
             Self::ApplyRelease(plan) => plan.origin.restores.is_none(),
             Self::SetWorkflow { spec, .. } => spec.is_some(),
             Self::SetTriggers { triggers, .. } => !triggers.is_empty(),
@@ -414,9 +417,16 @@ pub struct Committed {
     pub revision: Revision,
     /// The outcome.
     pub outcome: Outcome,
+    /// Only for [`Command::Requested`].
+    pub receipt: Option<Arc<Receipt>>,
 }
 
 impl Committed {
+    /// An outcome without a receipt.
+    pub const fn new(revision: Revision, outcome: Outcome) -> Self {
+        Self { revision, outcome, receipt: None }
+    }
+
     /// Turns a refusal into an error.
     ///
     /// # Errors

@@ -15,6 +15,7 @@ pub mod fake;
 mod function;
 mod health;
 mod placement;
+mod request;
 mod secret;
 mod state;
 mod store;
@@ -42,6 +43,7 @@ pub use self::{
     placement::{
         MIN_REPLICAS, catalog_membership, owner_of, replica_nodes, serves, serving, share_of_cap, storage_nodes,
     },
+    request::{ClientRequest, Receipt, SeenFunction},
     secret::{ActiveKeys, SECRETS_IN_ALL, SECRETS_PER_NAMESPACE, SecretRecord, in_namespace},
     state::{
         ALIASES_PER_FUNCTION, Catalog, ClusterIdentity, DATABASES_PER_NAMESPACE, GroupRecord, HIGHEST_GROUP,

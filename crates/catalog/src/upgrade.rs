@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, Label, NodeInfo};
+use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, Feature, Label, NodeInfo};
 
 use crate::{Catalog, Command, NodeRecord};
 
@@ -12,6 +12,7 @@ impl Command {
     /// version that this build runs at does. A new command or field needs an entry here.
     pub fn required_version(&self) -> ClusterVersion {
         match self {
+            Self::Requested(request) => request.command.required_version().max(Feature::RequestReceipts.since()),
             Self::SetLevel { level, .. } => *level,
             Self::FormCluster { .. }
             | Self::AllocateNode { .. }
@@ -98,7 +99,7 @@ impl Catalog {
     /// # Errors
     /// The command needs a newer cluster version, or this build does not support the requested one.
     pub fn allows(&self, command: &Command) -> Result<(), CodedError> {
-        if let Command::SetLevel { level, .. } = command
+        if let Command::SetLevel { level, .. } = command.inner()
             && *level > ClusterVersion::NEWEST
         {
             let why = format!(
@@ -109,7 +110,7 @@ impl Catalog {
         }
         let needed = command.required_version();
         let current = self.level();
-        let allowed = if let Command::SetLevel { level, .. } = command { *level } else { current };
+        let allowed = if let Command::SetLevel { level, .. } = command.inner() { *level } else { current };
         if needed <= allowed {
             return Ok(());
         }

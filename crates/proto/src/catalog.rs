@@ -8,6 +8,7 @@ mod fields; // fields that several messages have
 mod function; // a function's record
 mod owner; // claims of namespaces, and grants of streams
 mod release; // commands for releases and aliases
+mod request; // requests of clients, and their receipts
 mod route; // names and specs of routes, and the command that sets one
 mod rows; // the catalog, record by record and as a snapshot
 mod secret; // encrypted secrets, and which keys are active
@@ -20,6 +21,7 @@ pub use self::{
     app::{host_row, workflow_row},
     database::database_row,
     owner::stream_row,
+    request::encode_command,
     rows::{decode_catalog, encode_catalog, fill_catalog, head_row, request_row, retired_row},
     stored::{FORMAT, decode_stored, encode_stored},
 };

@@ -21,7 +21,8 @@ pub mod stores; // key-value stores, between nodes and on disk
 pub mod waiting_rooms; // their counts, between gateways
 pub mod worker; // calls between nodes
 
-pub use onrush_wire_error::{FormatError, code_status, status_code};
+pub use onrush_wire_error::{FormatError, code_status, fits_status, status_code};
+pub use prost::Message;
 
 /// Generated from `proto/onrush/internal/v1`: messages between nodes, and records on their disks.
 #[allow(

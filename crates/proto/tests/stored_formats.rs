@@ -786,7 +786,7 @@ proptest! {
 
     #[test]
     fn outcomes_read_back(revision: u64, outcome in outcomes()) {
-        let committed = Committed { revision: Revision(revision), outcome };
+        let committed = Committed::new(Revision(revision), outcome);
         let bytes = encode_stored(ClusterVersion::NEWEST, &internal::Committed::from(&committed));
         let back = decode_stored::<internal::Committed>("Committed", &bytes).and_then(Committed::try_from);
         prop_assert_eq!(back, Ok(committed));

@@ -40,6 +40,8 @@ pub enum Feature {
     RouteOwnership,
     /// The catalog records which files of earlier versions a change of routes must not publish.
     WithheldFiles,
+    /// The catalog remembers what a client has sent with each request id, and refuses an outdated deploy.
+    RequestReceipts,
 }
 
 impl Feature {
@@ -48,6 +50,7 @@ impl Feature {
         ClusterVersion(match self {
             Self::StorageRole => 9,
             Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
+            Self::RequestReceipts => 11,
         })
     }
 }

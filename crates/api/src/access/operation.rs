@@ -137,6 +137,7 @@ impl Operation {
     /// The operation that a command of the catalog belongs to, and its namespace.
     pub(super) fn of_command(command: &Command) -> (Self, Option<&Label>) {
         match command {
+            Command::Requested(request) => Self::of_command(&request.command),
             Command::PutFunction { name, .. }
             | Command::RemoveFunction { name, .. }
             | Command::Publish { name, .. }

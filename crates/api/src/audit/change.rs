@@ -26,6 +26,7 @@ impl AuditedChange {
     /// The description of a command. It contains no values, such as environments or secrets.
     pub(crate) fn of(command: &Command, request: RequestId) -> Self {
         let (what, on) = match command {
+            Command::Requested(client) => return Self::of(&client.command, request),
             Command::PutFunction { name, .. } => ("deploy", in_namespace(&name.namespace, &name.name)),
             Command::RemoveFunction { name, .. } => ("remove", in_namespace(&name.namespace, &name.name)),
             Command::Publish { name, .. } => ("publish", in_namespace(&name.namespace, &name.name)),

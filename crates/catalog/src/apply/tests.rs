@@ -13,6 +13,7 @@ mod apps;
 mod groups;
 mod nodes;
 mod releases;
+mod requests;
 mod routes;
 mod secrets;
 mod tokens;

@@ -1,6 +1,8 @@
 //! Proposals and their outcomes.
 
-use onrush_catalog::{Command, Committed, Outcome, Proposal};
+use std::sync::Arc;
+
+use onrush_catalog::{Command, Committed, Outcome, Proposal, Receipt};
 use onrush_types::{
     ClusterId, ClusterVersion, Code, CodedError, FunctionName, FunctionSpec, KeyId, Label, NodeId, ReleaseNumber,
     Revision, Roles, VersionNumber,
@@ -9,7 +11,9 @@ use onrush_types::{
 use super::{
     app,
     fields::{cluster_id, label, level, request_id, roles, voters},
-    invalid, owner, release, route, secret, token, trigger,
+    invalid, owner, release,
+    request::{decode_request, encode_request},
+    route, secret, token, trigger,
 };
 use crate::{
     FormatError,
@@ -19,7 +23,8 @@ use crate::{
 impl From<&Proposal> for internal::Proposal {
     fn from(proposal: &Proposal) -> Self {
         let request = proposal.request.0.as_bytes().to_vec().into();
-        Self { request, at_ms: proposal.at_ms, command: Some((&proposal.command).into()) }
+        let client = encode_request(&proposal.command);
+        Self { request, at_ms: proposal.at_ms, command: Some((&proposal.command).into()), client }
     }
 }
 
@@ -30,7 +35,7 @@ impl TryFrom<internal::Proposal> for Proposal {
         let request = request_id(&wire.request).ok_or_else(|| invalid("Proposal", "request"))?;
         // protobuf drops commands that this build does not know.
         let command = wire.command.ok_or_else(|| invalid("Proposal", "command"))?.try_into()?;
-        Ok(Self { request, at_ms: wire.at_ms, command })
+        Ok(Self { request, at_ms: wire.at_ms, command: decode_request(wire.client, command)? })
     }
 }
 
@@ -38,6 +43,7 @@ impl From<&Command> for WireCommand {
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn from(command: &Command) -> Self {
         match command {
+            Command::Requested(request) => (&request.command).into(),
             Command::FormCluster { cluster, voters, name, peer, roles } => {
                 Self::FormCluster(form_cluster(*cluster, *voters, name, peer, *roles))
             }
@@ -230,7 +236,8 @@ impl From<&Committed> for internal::Committed {
             Outcome::AliasPut { changed } => WireOutcome::AliasPut(internal::AliasPut { changed: *changed }),
             Outcome::Refused(refusal) => WireOutcome::Refused(refusal.into()),
         };
-        Self { revision: committed.revision.0, outcome: Some(outcome) }
+        let receipt = committed.receipt.as_deref().map(Into::into);
+        Self { revision: committed.revision.0, outcome: Some(outcome), receipt }
     }
 }
 
@@ -253,7 +260,8 @@ impl TryFrom<internal::Committed> for Committed {
             WireOutcome::AliasPut(put) => Outcome::AliasPut { changed: put.changed },
             WireOutcome::Refused(refusal) => Outcome::Refused(refusal.try_into()?),
         };
-        Ok(Self { revision: Revision(wire.revision), outcome })
+        let receipt = wire.receipt.map(Receipt::try_from).transpose()?.map(Arc::new);
+        Ok(Self { revision: Revision(wire.revision), outcome, receipt })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use onrush_catalog::{Alias, Function, FunctionVersion, Release};
-use onrush_types::{FunctionName, Label, ReleaseNumber, Revision, VersionNumber};
+use onrush_types::{FunctionName, ReleaseNumber, Revision, VersionNumber};
 
 use super::{fields::label, invalid, trigger};
 use crate::{FormatError, internal};
@@ -40,20 +40,13 @@ impl From<&Function> for internal::FunctionRow {
             revision: release.revision.0,
             annotations: release.annotations.clone(),
         };
-        let alias = |(name, alias): (&Label, &Arc<Alias>)| internal::AliasRow {
-            name: name.to_string(),
-            target: Some((&alias.target).into()),
-            previous: alias.previous.map(|version| version.0),
-            changed: alias.changed.0,
-            annotations: alias.annotations.clone(),
-        };
         Self {
             name: Some((&function.name).into()),
             changed: function.changed.0,
             versions: function.versions.values().map(version_row).collect(),
             releases: function.releases.iter().map(release).collect(),
             last_release: function.last_release.0,
-            aliases: function.aliases.iter().map(alias).collect(),
+            aliases: function.aliases.iter().map(|(name, alias)| alias_row(name.as_str(), alias)).collect(),
             cap: function.cap,
             annotations: (*function.annotations).clone(),
             triggers: function.triggers.iter().map(|(name, trigger)| trigger::row(name, trigger)).collect(),
@@ -96,13 +89,7 @@ impl TryFrom<internal::FunctionRow> for Function {
             }
         }
         for row in row.aliases {
-            let alias = Alias {
-                target: row.target.ok_or_else(|| invalid("AliasRow", "target"))?.into(),
-                previous: row.previous.map(VersionNumber),
-                changed: Revision(row.changed),
-                annotations: row.annotations,
-            };
-            if function.aliases.insert(label("AliasRow", &row.name)?, Arc::new(alias)).is_some() {
+            if function.aliases.insert(label("AliasRow", &row.name)?, Arc::new(row.try_into()?)).is_some() {
                 return Err(invalid(ROW, "aliases"));
             }
         }
@@ -113,5 +100,28 @@ impl TryFrom<internal::FunctionRow> for Function {
             }
         }
         Ok(function)
+    }
+}
+
+pub(super) fn alias_row(name: &str, alias: &Alias) -> internal::AliasRow {
+    internal::AliasRow {
+        name: name.to_owned(),
+        target: Some((&alias.target).into()),
+        previous: alias.previous.map(|version| version.0),
+        changed: alias.changed.0,
+        annotations: alias.annotations.clone(),
+    }
+}
+
+impl TryFrom<internal::AliasRow> for Alias {
+    type Error = FormatError;
+
+    fn try_from(row: internal::AliasRow) -> Result<Self, FormatError> {
+        Ok(Self {
+            target: row.target.ok_or_else(|| invalid("AliasRow", "target"))?.into(),
+            previous: row.previous.map(VersionNumber),
+            changed: Revision(row.changed),
+            annotations: row.annotations,
+        })
     }
 }
