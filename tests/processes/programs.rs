@@ -124,12 +124,33 @@ async fn a_node_that_cannot_start_a_program_is_named_and_its_calls_go_to_another
         assert!(failure["node"] == *cluster.members[1].name && failure["why"].as_str().unwrap().contains("127"));
     }
 
-    let refused = cluster.onrush(1, &["deploy", "other", "--process", package.path().to_str().unwrap()]).await;
-    assert!(refused.stderr.contains(&format!("(on node {}; other nodes", cluster.members[1].name)), "{refused:?}");
+    let warned = cluster.onrush(1, &["deploy", "other", "--process", package.path().to_str().unwrap()]).await;
+    assert!(warned.stderr.contains(&format!("does not start on node {}", cluster.members[1].name)), "{warned:?}");
+    warned.success();
 
     let calls = join_all((0..64).map(|call| cluster.call(call % 2, "/function/shop"))).await;
     let failed: Vec<_> = calls.iter().filter(|call| !matches!(call, Ok((201, _, _)))).collect();
     assert!(failed.is_empty(), "{} failed: {:?}", failed.len(), failed.first());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_the_role_worker_refuses_a_program_that_cannot_start() {
+    let mut cluster = Cluster::start_with(EXE, 1, NO_ISOLATION).await;
+    let control = cluster.launch_new("control", &["--roles", "gateway,control"]);
+    let sees_worker = async || {
+        let listed = cluster.onrush(control, &["node", "list", "-o", "json"]).await;
+        let nodes = serde_json::from_str::<Vec<serde_json::Value>>(&listed.stdout).unwrap_or_default();
+        if nodes.iter().filter(|node| node["alive"] == true).count() == 2 { Ok(()) } else { Err(format!("{listed:?}")) }
+    };
+    wait::until("both nodes", TIMEOUT, sees_worker).await;
+
+    let noise = "for line in $(seq 28); do printf '{\"frame\": \"%0600d\"}\\n' 0 >&2; done";
+    let package = create_package(&format!("#!/bin/sh\necho 'DATABASE_URL is not set' >&2\n{noise}\nexit 1\n"));
+    let arguments = ["deploy", "shop", "--process", package.path().to_str().unwrap(), "--http"];
+    let refused = cluster.onrush(control, &arguments).await;
+    let place = format!("tried on node {}", cluster.members[0].name);
+    assert!(refused.stderr.contains(&place) && refused.stderr.contains("DATABASE_URL is not set"), "{refused:?}");
+    assert_eq!(cluster.onrush(0, &["list", "-o", "json"]).await.json(), serde_json::json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -176,6 +176,17 @@ impl Api {
         })
     }
 
+    /// Records the outcome of the current request, unless a change has been recorded for it.
+    pub(crate) fn record_response(&self, response: &Response) -> impl Future<Output = ()> + use<'_> {
+        let context = AuditContext::current();
+        let outcome = record::outcome(response);
+        async move {
+            if !context.details().is_recorded {
+                self.record_refusal(&context, outcome).await;
+            }
+        }
+    }
+
     /// Runs a part of the current change between two records of its own.
     pub(crate) async fn record_part<T>(
         &self,

@@ -10,6 +10,7 @@ pub use crate::{
     api::{Frontends, SignedApi},
     audit::set_principal,
     error::retry_after_seconds,
+    operations::fingerprint,
     parse::{field as parse_field, namespace as parse_namespace, request_id as parse_request_id},
     rest::{
         calls::{request_body, run_call},

@@ -1,7 +1,7 @@
 //! The operations: the rules for each request. gRPC, REST and other frontends only translate.
 //!
-//! Reads use this node's own catalog and need no quorum, unless they ask for fresh data. Changes run in tasks of
-//! their own, so that a client that disconnects does not cancel half of one. Both are methods of [`Api`]; this module
+//! Reads use this node's own catalog and need no quorum, unless they ask for fresh data. Changes of the catalog all
+//! take the path in `change.rs`. Both are methods of [`Api`]; this module
 //! contains their requests and results.
 
 mod apps;
@@ -11,6 +11,7 @@ mod audit_log;
 mod backup;
 mod cache;
 mod call;
+mod change; // the one path of every change of the catalog
 mod channels;
 mod cluster;
 mod code_access; // the code of other namespaces needs an upload
@@ -39,11 +40,12 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 pub use onrush_catalog::SECRETS_PER_NAMESPACE;
-use onrush_catalog::{Catalog, Command, Function, Outcome, Proposal};
+use onrush_catalog::{Catalog, Command, Function};
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use self::change::Change;
 pub(crate) use self::{
     apps::{ReleaseChange, ReleaseMigrations, ReleaseOptions, ReleaseRequest, Released},
     async_calls::CallPage,
@@ -65,8 +67,12 @@ pub use self::{
     artifact::AnnouncedArtifact,
     backup::{BackupOptions, BackupSource, BackupStream},
     call::{CallReply, CallRequest, ResolvedVersion},
+    change::fingerprint,
     commands::{CommandJob, CommandPeers},
-    deploy::{BEFORE_RELEASE_STEP, DeployRequest, Deployed, NotReady, Progress, WARNING_STEP},
+    deploy::{
+        BEFORE_RELEASE_STEP, DeployRequest, Deployed, ERROR_STEP, NotReady, Progress, TrialDeclined, TrialJob,
+        TrialReport, WARNING_STEP,
+    },
     logs::DEFAULT_TAIL,
     releases::{AliasName, AliasRequest, PublishRequest, Published, SetAliasOutcome},
     secrets::{SecretRequest, SecretWithUsers},
@@ -110,10 +116,20 @@ impl Api {
         with_routes: bool,
         request: RequestId,
     ) -> Result<(Revision, Vec<String>), ApiError> {
-        let catalog = self.catalog(false).await?;
-        let routes = catalog.routes_to(&name).filter(|_| with_routes).map(|route| route.name.to_string()).collect();
-        let revision = self.change(request, Command::RemoveFunction { name, with_routes }).await?;
-        Ok((revision, routes))
+        let command = Command::RemoveFunction { name: name.clone(), with_routes };
+        audit::about(AuditedChange::of(&command, request));
+        self.allow_change(&command)?;
+        let mut change = Change::of_command(request, &command);
+        if with_routes {
+            let catalog = self.catalog_for(&change).await?;
+            let routes: Vec<_> = catalog.routes_to(&name).map(|route| route.name.to_string()).collect();
+            change.summary = routes.join(" ");
+        }
+
+        let expected = change.summary.clone();
+        let committed = self.decide(change, command).await?;
+        let routes = committed.receipt.as_ref().map_or(&expected, |receipt| &receipt.summary);
+        Ok((committed.revision, routes.split_whitespace().map(str::to_owned).collect()))
     }
 
     /// This node's catalog, or with `fresh` one that contains every write that was acknowledged before. Without a
@@ -123,11 +139,6 @@ impl Api {
             return Ok(self.parts.store.fresh(self.config.fresh_timeout).await?);
         }
         Ok(self.parts.store.watch().borrow().clone())
-    }
-
-    /// Commits a command without a result of its own.
-    pub async fn change(self: &Arc<Self>, request: RequestId, command: Command) -> Result<Revision, ApiError> {
-        self.decide(request, command).await.map(|(revision, _)| revision)
     }
 
     /// Marks a conflict if the state that the client has read is outdated, which `is_current` tells. The catalog
@@ -142,27 +153,6 @@ impl Api {
     fn mark_outdated_function(&self, error: ApiError, name: &FunctionName, expected: Option<Revision>) -> ApiError {
         let current = |catalog: &Catalog| catalog.functions.get(name).map(|function| function.changed);
         self.mark_outdated(error, |catalog| is_expected(expected, current(catalog)))
-    }
-
-    /// Commits a command in a task of its own.
-    async fn decide(self: &Arc<Self>, request: RequestId, command: Command) -> Result<(Revision, Outcome), ApiError> {
-        audit::about(AuditedChange::of(&command, request));
-        self.allow_change(&command)?;
-        let api = Arc::clone(self);
-        self.owned(async move { api.commit(request, command).await }).await
-    }
-
-    async fn commit(&self, request: RequestId, command: Command) -> Result<(Revision, Outcome), ApiError> {
-        self.confirm_author().await?;
-        let is_time_confirmed = self.parts.clock.is_confirmed();
-        let mut proposal = Proposal { request, at_ms: self.parts.clock.now_ms(), command };
-        if !is_time_confirmed {
-            tokens::spare_other_tokens(&mut proposal, &self.parts.store.watch().borrow());
-        }
-
-        let (revision, outcome) = self.parts.store.commit(proposal, self.config.commit_timeout).await?.accepted()?;
-        audit::set_revision(revision);
-        Ok((revision, outcome))
     }
 
     /// Runs a change in a task of its own and records it in the audit log. The task continues if the client

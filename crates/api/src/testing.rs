@@ -35,7 +35,7 @@ use onrush_store_api::ClusterState;
 use onrush_trust::{Fingerprint, Secret, Token, TokenKind, Vault};
 use onrush_types::{
     ArtifactRef, ClusterVersion, ClusterVersionRange, Code, CodedError, Digest, IsolationLayer, KeyId, Label, LogLine,
-    LogStream, NodeId, RequestId, Revision, Roles, VersionNumber,
+    LogStream, NodeId, RequestId, Revision, VersionNumber,
 };
 use onrush_workflows::Workflows;
 use sha2::Digest as _;
@@ -156,7 +156,7 @@ impl NodeControl for FakeControl {
             leader: true,
             draining: false,
             cordoned: record.cordoned,
-            roles: Roles::default(),
+            roles: record.roles,
             zone: None,
             version: "0.1.0".to_owned(),
             levels: Some(ClusterVersionRange::SUPPORTED),

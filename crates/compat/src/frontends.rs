@@ -15,7 +15,7 @@ pub fn build_frontends(keys: Option<Arc<KeyRing>>) -> Frontends {
 }
 
 /// Whether a request calls a function.
-fn is_call(method: &Method, path: &str) -> bool {
+pub(crate) fn is_call(method: &Method, path: &str) -> bool {
     match ResourcePath::of(method, path).map(|resource| resource.operation) {
         Some(operation) => matches!(
             operation,

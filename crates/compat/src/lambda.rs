@@ -31,8 +31,11 @@ use axum::{
     response::Response,
     routing,
 };
-use http::{HeaderName, HeaderValue};
-use onrush_api::{Api, frontend::SignedApi};
+use http::{HeaderName, HeaderValue, uri::PathAndQuery};
+use onrush_api::{
+    Api,
+    frontend::{SignedApi, fingerprint},
+};
 use onrush_lambda::{KeyRing, LambdaError, LambdaOperation};
 use onrush_types::InvocationId;
 
@@ -60,15 +63,25 @@ pub(crate) fn signed_api(keys: Option<Arc<KeyRing>>) -> SignedApi {
 
 async fn handle(api: Arc<Api>, keys: Option<Arc<KeyRing>>, request: Request) -> Response {
     let id = InvocationId::new();
-    let result = match LambdaRequest::read(&api, keys.as_deref(), id, request).await {
-        Ok(request) => Box::pin(execute(&api, request)).await,
-        Err(error) => Err(error),
+    let is_change = !request.method().is_safe() && !crate::frontends::is_call(request.method(), request.uri().path());
+    let target = format!("{} {}", request.method(), request.uri().path_and_query().map_or("/", PathAndQuery::as_str));
+    let mut response = match LambdaRequest::read(&api, keys.as_deref(), id, request).await {
+        // SDKs give up after a minute and send the request again, so a slow change would otherwise never be made.
+        Ok(request) if is_change => {
+            let sent = fingerprint(&[target.as_bytes(), &request.body]);
+            api.answer_to_end(sent, answer(Arc::clone(&api), request)).await
+        }
+        Ok(request) => answer(api, request).await,
+        Err(error) => reply::error_response(&error),
     };
-    let mut response = result.unwrap_or_else(|error| reply::error_response(&error));
     if let Ok(id) = HeaderValue::from_str(&id.to_string()) {
         response.headers_mut().insert(REQUEST_ID, id);
     }
     response
+}
+
+async fn answer(api: Arc<Api>, request: LambdaRequest) -> Response {
+    Box::pin(execute(&api, request)).await.unwrap_or_else(|error| reply::error_response(&error))
 }
 
 async fn execute(api: &Arc<Api>, request: LambdaRequest) -> LambdaResult {

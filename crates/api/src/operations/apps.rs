@@ -3,6 +3,7 @@
 mod changes; // the difference that a release makes (pure)
 mod databases; // migrations, between the checks and the commit
 mod lost_guards; // the paths that a removed route would open (pure)
+mod reply; // the state that a release has made (pure)
 mod safeguards; // what a rollback restores; refusals and warnings beyond those of the catalog
 
 use std::sync::Arc;
@@ -11,20 +12,22 @@ use bytesize::ByteSize;
 use futures::future::try_join_all;
 use onrush_catalog::{App, AppName, Catalog, Command, Proposal, ReleaseContent, ReleaseOrigin, ReleasePlan};
 use onrush_filters::check_route;
-use onrush_types::{Code, FunctionName, Label, RequestId, Revision, RouteName, WorkflowName};
+use onrush_proto::catalog::encode_command;
+use onrush_types::{Code, FunctionName, Label, RequestId, WorkflowName};
 
 pub(super) use self::lost_guards::check_rollback;
-pub(crate) use self::{changes::ReleaseChange, databases::ReleaseMigrations};
+pub(crate) use self::{changes::ReleaseChange, databases::ReleaseMigrations, reply::Released};
 use self::{
     databases::migration_changes,
     lost_guards::refuse_lost_guards,
+    reply::{ReleaseScope, ReleaseSummary},
     safeguards::{
         previous_release, refuse_hosts_of_others, refuse_moved_databases, refuse_pruning_of_published, warn_of_effects,
         warn_of_rollback,
     },
 };
 use super::{
-    DeployRequest, Deployed, Progress, SetRouteOutcome,
+    Change, DeployRequest, MigrationNames, Progress,
     databases::add_applied,
     deploy::{apply_file_rules, needs_before_release, reuse_parts},
 };
@@ -59,18 +62,11 @@ pub(crate) struct ReleaseOptions {
     pub(crate) request: RequestId,
 }
 
-/// The state after a release or, for a dry run, the state that it would leave.
-#[derive(Debug)]
-pub(crate) struct Released {
-    /// Of the application's newest release; 0 without an application.
-    pub(crate) number: u64,
-    /// For a rollback: the release that it restores.
-    pub(crate) restores: Option<u64>,
-    pub(crate) revision: Revision,
-    pub(crate) is_changed: bool,
-    pub(crate) changes: Vec<ReleaseChange>,
-    pub(crate) functions: Vec<Deployed>,
-    pub(crate) routes: Vec<SetRouteOutcome>,
+impl ReleaseOptions {
+    /// A dry run is not the repetition of any request.
+    fn change_id(&self) -> RequestId {
+        if self.is_dry_run { RequestId::new() } else { self.request }
+    }
 }
 
 impl Api {
@@ -80,7 +76,8 @@ impl Api {
         request: ReleaseRequest,
         progress: Progress,
     ) -> Result<Released, ApiError> {
-        let ReleaseRequest { namespace, app, content, migrations, commit, prune, expected, options } = request;
+        let change = identify_release(&request);
+        let ReleaseRequest { namespace, app, mut content, migrations, commit, prune, expected, options } = request;
         let subject = format!("{namespace}/{}", app.as_ref().map_or("*", Label::as_str));
         audit::about(AuditedChange::new("release", subject, Some(options.request)));
         self.allow(Some(&namespace), Operation::ChangeFunction)?;
@@ -93,20 +90,23 @@ impl Api {
             ));
         }
 
-        let mut content = content;
+        let catalog = self.catalog_for(&change).await?;
+        if let Some(first) = change.find_outcome(&catalog)? {
+            let scope = ReleaseScope { namespace: &namespace, app: app.as_ref(), content: Some(&content) };
+            return self.await_release(scope.describe_repeated(&catalog, &change, &first)?).await;
+        }
+
         let mut specs = Vec::new();
         for (name, spec) in &mut content.functions {
             specs.push((FunctionName::new(namespace.clone(), name.clone()), spec));
         }
         if options.is_dry_run {
-            let known = self.catalog(true).await?;
             for (name, spec) in specs {
-                reuse_parts(&known, &name, spec);
+                reuse_parts(&catalog, &name, spec);
             }
         } else {
             self.admit_code(specs).await?;
         }
-        let catalog = self.catalog(true).await?;
         let name = app.clone().map(|name| AppName { namespace: namespace.clone(), name });
         let newest = name.and_then(|name| catalog.apps.get(&name)).map_or(0, |app| app.release_number());
         for (name, spec) in &mut content.bindings.workflows {
@@ -122,7 +122,7 @@ impl Api {
             content,
             prune,
         };
-        self.run_plan(plan, migrations, options, progress).await
+        self.run_plan(&catalog, change, plan, migrations, options.is_dry_run, progress).await
     }
 
     /// Restores the release with this number, or the last one that differs from what is live.
@@ -139,7 +139,14 @@ impl Api {
             Some(options.request),
         ));
         self.allow(Some(&name.namespace), Operation::ChangeFunction)?;
-        let catalog = self.catalog(true).await?;
+        let sent = format!("{name} {}", number.unwrap_or_default());
+        let change = Change::new(options.change_id(), &[b"app rollback", sent.as_bytes()]);
+        let catalog = self.catalog_for(&change).await?;
+        if let Some(first) = change.find_outcome(&catalog)? {
+            let scope = ReleaseScope { namespace: &name.namespace, app: Some(&name.name), content: None };
+            return self.await_release(scope.describe_repeated(&catalog, &change, &first)?).await;
+        }
+
         let unknown =
             || ApiError::new(Code::NotFound, format!("there is no application {name}; see `onrush app list`"));
         let app = catalog.apps.get(&name).ok_or_else(unknown)?;
@@ -165,7 +172,7 @@ impl Api {
             may_use_any_host: self.may(None, Operation::SetRoute),
             expected: newest,
         };
-        self.run_plan(plan, ReleaseMigrations::new(), options, progress).await
+        self.run_plan(&catalog, change, plan, ReleaseMigrations::new(), options.is_dry_run, progress).await
     }
 
     /// Applications of one namespace, or of all that the caller may read.
@@ -176,27 +183,40 @@ impl Api {
         Ok(self.catalog(false).await?.apps.values().filter(|app| is_shown(&app.name.namespace)).cloned().collect())
     }
 
+    /// `catalog` is from the start of the request.
     async fn run_plan(
         self: &Arc<Self>,
+        catalog: &Catalog,
+        mut change: Change,
         mut plan: ReleasePlan,
         migrations: ReleaseMigrations,
-        options: ReleaseOptions,
+        is_dry_run: bool,
         progress: Progress,
     ) -> Result<Released, ApiError> {
-        for spec in plan.content.functions.values_mut() {
+        for (name, spec) in &mut plan.content.functions {
+            change.seen.push(catalog.see_function(&FunctionName::new(plan.namespace.clone(), name.clone())));
             self.fill_in_size(spec).await?;
         }
-        let checked = self.check_plan(&plan, options.request).await?;
-        if options.is_dry_run {
+        let app = plan.app.clone().map(|name| AppName { namespace: plan.namespace.clone(), name });
+        let expected = plan.expected;
+        let is_current = |now: &Catalog| {
+            app.as_ref().and_then(|name| now.apps.get(name)).is_none_or(|app| app.release_number() == expected)
+        };
+        let checked = self.check_plan(&plan, change.id).await.map_err(|error| self.mark_outdated(error, is_current))?;
+        if is_dry_run {
             warn_of_effects(&checked.before, &checked.after, &plan, &progress);
             let pending = Box::pin(self.preview_migrations(&checked.before, &plan, &migrations, &progress)).await?;
-            let mut released = checked.into_released(&plan);
-            released.changes.extend(migration_changes(pending));
-            return Ok(released);
+            let summary = checked.summarize(&plan, pending);
+            let previewed = ReleaseScope::of_plan(&plan).describe(&checked.after, checked.after.revision, summary);
+            return previewed.map_err(|lost| ApiError::new(Code::Internal, format!("the preview lacks {lost}")));
         }
 
-        let api = Arc::clone(self);
-        self.owned(async move { api.commit_plan(plan, migrations, options.request, progress).await }).await
+        let steps = |api: Arc<Self>, change| async move {
+            let released = api.commit_plan(change, plan, migrations, &progress).await?;
+            progress.report("preparing", "on all nodes; the previous versions serve until then");
+            api.await_release(released).await
+        };
+        self.run_change(change, steps).await.map_err(|error| self.mark_outdated(error, is_current))
     }
 
     /// Reports all problems that can be known without the code.
@@ -276,53 +296,62 @@ impl Api {
 
     async fn commit_plan(
         &self,
+        mut change: Change,
         mut plan: ReleasePlan,
         migrations: ReleaseMigrations,
-        request: RequestId,
-        progress: Progress,
+        progress: &Progress,
     ) -> Result<Released, ApiError> {
+        let request = change.id;
         let seen = self.catalog(false).await?;
-        let with_commands = self.prepare_functions(&mut plan, request, &progress).await?;
+        let with_commands = self.prepare_functions(&mut plan, request, progress).await?;
         let code = self.keep_code(plan.content.functions.values());
-        let commands = Box::pin(self.reserve_commands(&seen, with_commands, &progress)).await?;
+        let commands = Box::pin(self.reserve_commands(&seen, with_commands, progress)).await?;
         let preview = self.preview_plan(self.catalog(false).await?, &plan, request)?;
-        let bindings = &plan.content.bindings;
-        if !bindings.triggers.is_empty() {
+        let command = Command::ApplyRelease(Box::new(plan.clone()));
+        // Migrations and commands do not run for a release that its commit would refuse.
+        if !preview.before.requests.contains_key(&request) {
+            preview.before.check_unchanged(&change.seen, &command).map_err(|why| ApiError::from(why).outdated())?;
+        }
+        if !plan.content.bindings.triggers.is_empty() {
             self.parts.calls.prepare_triggers().await?;
         }
         for name in preview.before.workflows.keys().filter(|name| !preview.after.workflows.contains_key(*name)) {
             self.remove_shadowed_workflow(name).await?;
         }
 
-        let applied = Box::pin(self.apply_migrations(&preview.before, &plan, &migrations, &progress)).await?;
+        let applied = Box::pin(self.apply_migrations(&preview.before, &plan, &migrations, progress)).await?;
         let databases = self.define_for_trials(&preview.before, &plan)?;
-        let ran = Box::pin(self.run_before_release(&commands, &databases, &progress)).await;
+        let ran = Box::pin(self.run_before_release(&commands, &databases, progress)).await;
         ran.map_err(|error| add_applied(error, &applied))?;
         code.confirm().await.map_err(|error| add_applied(commands.add_finished(error), &applied))?;
 
-        // Ctrl-C, or a cancelled CI job, must not go live.
-        if progress.is_abandoned() {
-            return Err(ApiError::new(Code::Conflict, "the client has disconnected, so the release was not committed"));
-        }
         progress.report("committing", "");
-        let committed = self.commit(request, Command::ApplyRelease(Box::new(plan.clone()))).await;
-        let (revision, _) = committed.map_err(|error| add_applied(commands.add_finished(error), &applied))?;
+        let summary = preview.summarize(&plan, applied.clone());
+        change.summary = summary.encode();
+        let committed = self.commit(&change, command).await;
+        let committed = committed.map_err(|error| add_applied(commands.add_finished(error), &applied))?;
         drop(commands);
-        warn_of_effects(&preview.before, &preview.after, &plan, &progress);
-        progress.report("preparing", "on all nodes; the previous versions serve until then");
-        let mut released = Released { revision, ..preview.into_released(&plan) };
-        released.changes.extend(migration_changes(applied));
+
+        warn_of_effects(&preview.before, &preview.after, &plan, progress);
         let current = self.catalog(false).await?;
+        let scope = ReleaseScope::of_plan(&plan);
+        // A repetition of the request may have run beside this one.
+        if preview.before.requests.contains_key(&request) {
+            return scope.describe_repeated(&current, &change, &committed);
+        }
+        let is_changed = committed.receipt.as_ref().map_or(summary.is_changed, |receipt| receipt.is_changed);
+        let released = scope.describe(&current, committed.revision, ReleaseSummary { is_changed, ..summary });
+        released.map_err(|lost| change.superseded(&committed, lost))
+    }
+
+    /// Waits until the live nodes can run the functions of a release, and notes those that cannot.
+    async fn await_release(&self, mut released: Released) -> Result<Released, ApiError> {
         let waits = released.functions.iter_mut().map(|deployed| async {
-            deployed.revision = revision;
-            deployed.function =
-                Arc::clone(current.functions.get(&deployed.function.name).unwrap_or(&deployed.function));
             self.await_ready(&deployed.function.latest).await.map(|not_ready| deployed.not_ready = not_ready)
         });
         try_join_all(waits).await?;
-        released.routes.iter_mut().for_each(|route| route.revision = revision);
         // Gateways need the routes, and every node may start a workflow.
-        self.parts.control.laggards(revision, self.config.spread_timeout).await;
+        self.await_spread(released.revision).await;
         Ok(released)
     }
 
@@ -336,7 +365,7 @@ impl Api {
     ) -> Result<Vec<DeployRequest>, ApiError> {
         let catalog = self.catalog(false).await?;
         let mut with_commands = Vec::new();
-        let _databases = self.define_for_trials(&catalog, plan)?;
+        let databases = self.define_for_trials(&catalog, plan)?;
         let mut problems = Vec::new();
         let mut base_images = std::collections::HashMap::new();
         for (name, spec) in &mut plan.content.functions {
@@ -352,7 +381,7 @@ impl Api {
                 if plan.origin.restores.is_none() && needs_before_release(&catalog, &deploy) {
                     with_commands.push(deploy.clone());
                 } else if catalog.functions.get(&deploy.name).is_none_or(|known| known.latest.spec != deploy.spec) {
-                    self.prepare(&deploy, &progress).await?;
+                    self.prepare(&deploy, &databases, &progress).await?;
                 }
                 self.secure_code(&deploy, &progress).await
             };
@@ -379,31 +408,40 @@ struct ReleasePreview {
 }
 
 impl ReleasePreview {
-    fn into_released(self, plan: &ReleasePlan) -> Released {
+    fn summarize(&self, plan: &ReleasePlan, migrations: MigrationNames) -> ReleaseSummary {
         let Self { before, after } = self;
-        let revision = after.revision;
-        let function = |name: &Label| {
-            let name = FunctionName::new(plan.namespace.clone(), name.clone());
-            let function = Arc::clone(after.functions.get(&name)?);
-            let changed = before.functions.get(&name).is_none_or(|known| known.changed != function.changed);
-            Some(Deployed { function, revision, changed, not_ready: Vec::new() })
-        };
-        let route = |name: &Label| {
-            let name = RouteName::new(plan.namespace.clone(), name.clone());
-            let route = Arc::clone(after.routes.get(&name)?);
-            Some(SetRouteOutcome { changed: before.routes.get(&name) != Some(&route), route, revision })
-        };
         let app = after.apps_in(&plan.namespace).find(|app| Some(&app.name.name) == plan.app.as_ref());
-        Released {
+        let mut changes = changes::list_changes(before, after, plan);
+        changes.extend(migration_changes(migrations));
+        ReleaseSummary {
             number: app.map_or(0, |app| app.release_number()),
             restores: plan.origin.restores,
-            revision,
-            is_changed: revision != before.revision,
-            changes: changes::list_changes(&before, &after, plan),
-            functions: plan.content.functions.keys().filter_map(function).collect(),
-            routes: plan.content.bindings.routes.keys().filter_map(route).collect(),
+            is_changed: after.revision != before.revision,
+            changes,
         }
     }
+}
+
+/// A request for a release, by what its client has sent.
+fn identify_release(request: &ReleaseRequest) -> Change {
+    let ReleaseRequest { namespace, app, content, migrations, commit, prune, expected, options } = request;
+    let plan = ReleasePlan {
+        namespace: namespace.clone(),
+        app: app.clone(),
+        content: content.clone(),
+        origin: ReleaseOrigin { author: options.user.clone(), commit: commit.clone(), restores: None },
+        prune: *prune,
+        may_use_any_host: false,
+        expected: expected.unwrap_or(u64::MAX),
+    };
+    let command = encode_command(&Command::ApplyRelease(Box::new(plan)));
+    let mut parts = vec![&command[..]];
+    for (database, files) in migrations {
+        parts.extend(
+            files.checksums().flat_map(|(name, checksum)| [database.as_str(), name, checksum].map(str::as_bytes)),
+        );
+    }
+    Change::new(options.change_id(), &parts)
 }
 
 fn release_origin(options: &ReleaseOptions, commit: &str, restores: Option<u64>) -> ReleaseOrigin {

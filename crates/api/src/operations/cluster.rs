@@ -6,6 +6,7 @@ use onrush_acme::CertificateStatus;
 use onrush_catalog::{Catalog, ClusterHealth, ClusterStatus, Command, HealthAge, KeyRotation, NodeRecord};
 use onrush_types::{Code, Label, NodeId, RequestId, Revision};
 
+use super::Change;
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
@@ -48,6 +49,11 @@ impl Api {
     /// Raises the cluster version now, which cannot be undone, or suspends upgrades until this is called again.
     pub(crate) async fn upgrade(self: &Arc<Self>, hold: bool, request: RequestId) -> Result<Revision, ApiError> {
         self.allow(None, Operation::ChangeCluster)?;
+        let change = Change::new(request, &[b"upgrade", &[u8::from(hold)]]);
+        if let Some(first) = change.find_outcome(&*self.catalog(false).await?)? {
+            return Ok(first.revision);
+        }
+
         let ClusterStatus { level, level_held, next_level, behind, revision, .. } = self.parts.control.status();
         if !hold && !behind.is_empty() {
             let names: Vec<_> = behind.iter().map(ToString::to_string).collect();
@@ -61,7 +67,8 @@ impl Api {
         if !hold && !level_held && next_level == level {
             return Ok(revision);
         }
-        self.change(request, Command::SetLevel { level: if hold { level } else { next_level }, held: hold }).await
+        let command = Command::SetLevel { level: if hold { level } else { next_level }, held: hold };
+        Ok(self.decide(change, command).await?.revision)
     }
 
     /// Drains a node, or lets it accept calls again.

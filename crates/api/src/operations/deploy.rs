@@ -1,35 +1,34 @@
 //! Deploys: whatever can be refused is refused before the catalog changes.
 //!
-//! 1. Check the spec.
-//! 2. Read a fresh catalog, which needs a quorum.
-//! 3. Fetch the artifact, inspect it and compile it on this node.
+//! 1. Read a fresh catalog, which needs a quorum.
+//! 2. Check the spec.
+//! 3. Fetch the artifact, inspect it and compile it on this node. A worker starts a program once.
 //! 4. Copy the artifact to a majority of the voters. With `before-release`, this and the command precede step 3.
-//! 5. Commit. After a refusal before this, the artifact store removes the copies.
+//! 5. Commit, unless the function has changed since step 1. After a refusal, the artifact store removes the copies.
 //! 6. Wait until the live nodes can run the version.
 
 mod before_release; // the command of a new version
 mod copies; // code is on a majority of the voters at its commit
 mod file_rules; // which programs get a read-only package
 mod parts; // the parts of large code and of large sites
+mod progress; // the steps that users see
+mod trial; // code is tried before its commit
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
-use onrush_catalog::{Command, Function, FunctionVersion, Outcome, Proposal, VersionName, open_further_artifacts};
-use onrush_runtime::{Artifact, GuestLog, PrepareError, Runtime};
-use onrush_trust::open_function_secrets;
-use onrush_types::{
-    Code, FunctionName, FunctionSpec, InvocationId, IsolationLayer, Label, LogStream, RequestId, Revision, RuntimeKind,
-    VersionNumber,
-};
-use tokio::{sync::mpsc, time::timeout};
+use onrush_catalog::{Catalog, Command, Committed, Function, FunctionVersion, Outcome, Proposal, VersionName};
+use onrush_runtime::Runtime;
+use onrush_types::{Code, FunctionName, FunctionSpec, IsolationLayer, RequestId, Revision, RuntimeKind};
 
-pub use self::before_release::BEFORE_RELEASE_STEP;
 use self::before_release::PendingCommands;
+pub(crate) use self::progress::{STEP_BUFFER, Step};
+pub use self::{
+    before_release::BEFORE_RELEASE_STEP,
+    progress::{ERROR_STEP, Progress, WARNING_STEP},
+    trial::{TrialDeclined, TrialJob, TrialReport},
+};
 pub(super) use self::{before_release::needs_before_release, file_rules::apply_file_rules, parts::reuse_parts};
-use super::apps::check_rollback;
+use super::{Change, apps::check_rollback};
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
@@ -51,7 +50,7 @@ pub struct DeployRequest {
 /// The function after a deploy.
 #[derive(Debug, Clone)]
 pub struct Deployed {
-    /// The function with its new version.
+    /// The function, with the version of this request as its newest.
     pub function: Arc<Function>,
     /// The catalog's revision after the request.
     pub revision: Revision,
@@ -70,112 +69,86 @@ pub struct NotReady {
     pub why: String,
 }
 
-/// The name of steps that are warnings about the function, not progress.
-pub const WARNING_STEP: &str = "warning";
-
-/// More steps than a change reports without waiting, so that a slow reader misses none.
-pub(crate) const STEP_BUFFER: usize = 256;
-
-/// A step of a deploy, as users see it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Step {
-    /// Empty for a step of a single deploy, or of a whole release.
-    pub(crate) function: String,
-    pub(crate) step: &'static str,
-    pub(crate) detail: String,
-}
-
-/// Reports the steps of a deploy. The default discards them.
-#[derive(Clone, Default)]
-pub struct Progress {
-    listener: Option<mpsc::Sender<Step>>,
-    function: String,
-}
-
-impl Progress {
-    pub(crate) const fn new(listener: mpsc::Sender<Step>) -> Self {
-        Self { listener: Some(listener), function: String::new() }
-    }
-
-    /// Reports the steps of one function of a release.
-    pub(super) fn of_function(&self, function: &FunctionName) -> Self {
-        Self { listener: self.listener.clone(), function: function.to_string() }
-    }
-
-    /// Whether the client that asked for the steps has gone.
-    pub(super) fn is_abandoned(&self) -> bool {
-        self.listener.as_ref().is_some_and(mpsc::Sender::is_closed)
-    }
-
-    pub(super) fn report(&self, step: &'static str, detail: impl Into<String>) {
-        if let Some(listener) = &self.listener {
-            // A slow listener misses steps, so that it does not delay the deploy.
-            drop(listener.try_send(Step { function: self.function.clone(), step, detail: detail.into() }));
-        }
-    }
-}
-
 impl Api {
     /// Deploys a new version of a function.
     pub async fn deploy(self: &Arc<Self>, mut deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
         let FunctionName { namespace, name } = &deploy.name;
         audit::about(AuditedChange::new("deploy", format_args!("{namespace}/{name}"), Some(deploy.request)));
         self.allow(Some(namespace), Operation::ChangeFunction)?;
-        self.admit_code(vec![(deploy.name.clone(), &mut deploy.spec)]).await?;
+        let mut change = Change::of_command(deploy.request, &deploy.to_command());
+        // Without a quorum the commit would fail. This read fails before anything is compiled and copied.
+        let catalog = self.catalog_for(&change).await?;
+        if change.find_outcome(&catalog)?.is_none() {
+            change.seen.push(catalog.see_function(&deploy.name));
+            self.admit_code(vec![(deploy.name.clone(), &mut deploy.spec)]).await?;
+        }
+
         let name = deploy.name.clone();
         let expected = deploy.expected;
-        let api = Arc::clone(self);
-        let deployed = self.owned(async move { api.run_deploy(deploy, progress).await }).await;
+        let steps =
+            |api: Arc<Self>, change: Change| async move { api.run_deploy(&catalog, &change, deploy, progress).await };
+        let deployed = self.run_change(change, steps).await;
         deployed.map_err(|error| self.mark_outdated_function(error, &name, expected))
     }
 
-    async fn run_deploy(&self, mut deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
-        self.warn_if_unconfined(&deploy.spec, &progress);
-        self.check_runtime(&deploy.spec)?;
-        self.fill_in_size(&mut deploy.spec).await?;
-        check_spec(&deploy)?;
-        let known = self.catalog(false).await?;
+    /// `catalog` is from the start of the request.
+    async fn run_deploy(
+        &self,
+        catalog: &Catalog,
+        change: &Change,
+        mut deploy: DeployRequest,
+        progress: Progress,
+    ) -> Result<Deployed, ApiError> {
         let mut commands = PendingCommands::default();
-        if !known.requests.contains_key(&deploy.request) {
-            // Without a quorum the commit would fail. This read fails before anything is compiled and copied.
-            let catalog = self.catalog(true).await?;
-            self.preview_commit(&deploy)?;
-            // A rollback sends a retained spec, with the revision at which it has read that.
-            if let Some(function) = catalog.functions.get(&deploy.name).filter(|_| deploy.expected.is_some()) {
-                check_rollback(&catalog, &deploy.name, &function.latest.spec, &deploy.spec)?;
-            }
-            self.add_base_image(&mut deploy, &progress).await?;
-            apply_file_rules(&catalog, &deploy.name, &mut deploy.spec);
-            let is_retained = |function: &Arc<Function>| function.versions.values().any(|it| it.spec == deploy.spec);
-            let is_rollback = deploy.expected.is_some() && catalog.functions.get(&deploy.name).is_some_and(is_retained);
-            let has_command = !is_rollback && needs_before_release(&catalog, &deploy);
-            let is_live = catalog.functions.get(&deploy.name).is_some_and(|known| known.latest.spec == deploy.spec);
-            if !has_command && !is_live {
-                self.prepare(&deploy, &progress).await?;
-            }
-            self.secure_code(&deploy, &progress).await?;
-            let code = self.keep_code([&deploy.spec]);
-            if has_command {
-                commands = Box::pin(self.reserve_commands(&catalog, vec![deploy.clone()], &progress)).await?;
-                Box::pin(self.run_before_release(&commands, &[], &progress)).await?;
-            }
-            code.confirm().await.map_err(|error| commands.add_finished(error))?;
+        if change.find_outcome(catalog)?.is_none() {
+            commands = Box::pin(self.get_ready_for_commit(catalog, &mut deploy, &progress)).await?;
         }
         progress.report("committing", "");
-        let command = Command::PutFunction { name: deploy.name.clone(), spec: deploy.spec, expected: deploy.expected };
-        let committed = self.commit(deploy.request, command).await;
-        let (revision, outcome) = committed.map_err(|error| commands.add_finished(error))?;
+        let committed = self.commit(change, deploy.to_command()).await.map_err(|error| commands.add_finished(error))?;
         drop(commands);
-        let Outcome::FunctionPut { changed, .. } = outcome else {
-            let why = format!("request id {} was used for another change already", deploy.request);
-            return Err(ApiError::new(Code::Conflict, why));
-        };
-        let function = self.describe(&deploy.name, false).await.map_err(|_| {
-            ApiError::new(Code::Conflict, format!("{} was deployed and then removed by another request", deploy.name))
-        })?;
+
+        let mut deployed = describe_deploy(&*self.catalog(false).await?, deploy, change, &committed)?;
         progress.report("preparing", "on all nodes; the previous version serves until then");
-        let not_ready = self.await_ready(&function.latest).await?;
-        Ok(Deployed { function, revision, changed, not_ready })
+        deployed.not_ready = self.await_ready(&deployed.function.latest).await?;
+        Ok(deployed)
+    }
+
+    /// Checks and completes the spec, tries the code and copies it. The result must be held until the commit.
+    async fn get_ready_for_commit(
+        &self,
+        catalog: &Catalog,
+        deploy: &mut DeployRequest,
+        progress: &Progress,
+    ) -> Result<PendingCommands, ApiError> {
+        self.warn_if_unconfined(&deploy.spec, progress);
+        self.check_runtime(&deploy.spec)?;
+        self.fill_in_size(&mut deploy.spec).await?;
+        check_spec(deploy)?;
+        self.preview_commit(deploy)?;
+        let known = catalog.functions.get(&deploy.name);
+        // A rollback sends a retained spec, with the revision at which it has read that.
+        if let Some(function) = known.filter(|_| deploy.expected.is_some()) {
+            check_rollback(catalog, &deploy.name, &function.latest.spec, &deploy.spec)?;
+        }
+        self.add_base_image(deploy, progress).await?;
+        apply_file_rules(catalog, &deploy.name, &mut deploy.spec);
+
+        let is_retained = |function: &Arc<Function>| function.versions.values().any(|it| it.spec == deploy.spec);
+        let is_rollback = deploy.expected.is_some() && known.is_some_and(is_retained);
+        let has_command = !is_rollback && needs_before_release(catalog, deploy);
+        let is_live = known.is_some_and(|known| known.latest.spec == deploy.spec);
+        if !has_command && !is_live {
+            self.prepare(deploy, &[], progress).await?;
+        }
+        self.secure_code(deploy, progress).await?;
+        let code = self.keep_code([&deploy.spec]);
+        let mut commands = PendingCommands::default();
+        if has_command {
+            commands = Box::pin(self.reserve_commands(catalog, vec![deploy.clone()], progress)).await?;
+            Box::pin(self.run_before_release(&commands, &[], progress)).await?;
+        }
+        code.confirm().await.map_err(|error| commands.add_finished(error))?;
+        Ok(commands)
     }
 
     /// Refuses a version that this node cannot check, or that workers would refuse to run.
@@ -194,9 +167,13 @@ impl Api {
         }
     }
 
-    /// Waits until all live nodes can run the version; names those that cannot.
+    /// Waits until all live nodes can run the version; names those that cannot. Nodes do not prepare a version
+    /// that is no longer the newest.
     pub(super) async fn await_ready(&self, version: &FunctionVersion) -> Result<Vec<NotReady>, ApiError> {
         let FunctionVersion { function, number, revision, .. } = version;
+        if self.catalog(false).await?.functions.get(function).is_none_or(|live| live.latest.number != *number) {
+            return Ok(Vec::new());
+        }
         let name = VersionName { function: function.clone(), number: *number, revision: *revision };
         let missing = self.parts.control.await_ready(&name, self.config.ready_timeout).await;
         let ids: Vec<_> = missing.iter().map(|missing| missing.node).collect();
@@ -206,82 +183,18 @@ impl Api {
 
     /// Refuses what the commit would refuse, according to the catalog from the fresh read.
     fn preview_commit(&self, deploy: &DeployRequest) -> Result<(), ApiError> {
-        let command =
-            Command::PutFunction { name: deploy.name.clone(), spec: deploy.spec.clone(), expected: deploy.expected };
-        let proposal = Proposal { request: deploy.request, at_ms: self.parts.clock.now_ms(), command };
+        let proposal =
+            Proposal { request: deploy.request, at_ms: self.parts.clock.now_ms(), command: deploy.to_command() };
         let catalog = self.parts.store.watch().borrow().clone();
         super::routes::check_idempotence(&catalog, &deploy.name, deploy.spec.idempotent)?;
         catalog.preview(&proposal).accepted()?;
         Ok(())
     }
 
-    /// Inspects and compiles the artifact on this node, so that code that can never run is refused. Only the download
-    /// has a time limit here: the rest waits for a core on a busy node, and the runtimes bound it.
-    pub(super) async fn prepare(&self, deploy: &DeployRequest, progress: &Progress) -> Result<(), ApiError> {
-        let runtime = self.runtime(deploy.spec.runtime)?;
-        progress.report("inspecting", format!("sha256 {}", deploy.spec.artifact.digest.short()));
-        let download = async {
-            let path = self.parts.artifacts.open(deploy.spec.artifact).await?;
-            if let Some(archive) = deploy.spec.assets {
-                self.parts.assets.check(archive).await?;
-            }
-            self.check_pictures(deploy).await?;
-            Ok::<_, ApiError>((path, open_further_artifacts(&*self.parts.artifacts, &deploy.spec).await?))
-        };
-        let (path, files) =
-            timeout(self.config.prepare_timeout, download).await.map_err(|_| self.took_too_long())??;
-        // A program is checked while it is unpacked.
-        let is_wasm = deploy.spec.runtime == RuntimeKind::Wasm;
-        let world = if is_wasm { runtime.inspect(path.clone()).await?.world } else { String::new() };
-        report_preparation(progress, &deploy.spec, world);
-        let catalog = self.catalog(false).await?;
-        let newest = catalog.functions.get(&deploy.name).map_or(VersionNumber(0), |function| function.latest.number);
-        let is_started = deploy.spec.has_processes() && self.is_worker();
-        let secrets = || open_function_secrets(&self.parts.vault, &catalog, &deploy.name, &deploy.spec);
-        let secrets =
-            if is_started { secrets().map_err(|why| ApiError::new(Code::Unavailable, why))? } else { Vec::new() };
-        let log = Arc::<StartLog>::default();
-        let artifact = Artifact {
-            function: deploy.name.clone(),
-            version: newest.next(),
-            path,
-            digest: deploy.spec.artifact.digest,
-            files,
-            spec: Arc::new(deploy.spec.clone()),
-            secrets,
-            log: log.clone(),
-        };
-        // Keeps the compiled code on disk. The worker prepares the version again for its first call.
-        let prepared = runtime.prepare(artifact).await?;
-        if is_started {
-            progress.report("starting", "the program, once");
-            prepared.start_one().await.map_err(|error| log.explain(error, self.name_among_workers()))?;
-        } else {
-            let output = log.output.lock().unwrap_or_else(PoisonError::into_inner);
-            output.iter().for_each(|line| progress.report("printed", line.clone()));
-        }
-        for warning in log.warnings.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-            progress.report(WARNING_STEP, warning);
-        }
-        Ok(())
-    }
-
-    async fn check_pictures(&self, deploy: &DeployRequest) -> Result<(), ApiError> {
-        let Some(pictures) = &self.parts.pictures else { return Ok(()) };
-        let checked = pictures.check(&deploy.name, &deploy.spec).await;
-        checked.map_err(|error| ApiError::new(error.code, error.to_string()))
-    }
-
     /// Whether functions run on this node.
     pub(super) fn is_worker(&self) -> bool {
         let status = self.parts.control.status();
         status.nodes.iter().any(|node| node.id == status.answered_by && node.roles.worker)
-    }
-
-    /// This node's name, if functions run on other nodes too.
-    fn name_among_workers(&self) -> Option<&Label> {
-        let status = self.parts.control.status();
-        status.nodes.iter().any(|node| node.id != status.answered_by && node.roles.worker).then_some(&self.parts.node)
     }
 
     pub(super) fn runtime(&self, kind: RuntimeKind) -> Result<&Arc<dyn Runtime>, ApiError> {
@@ -352,56 +265,41 @@ fn check_spec(deploy: &DeployRequest) -> Result<(), ApiError> {
     Err(ApiError::bad_request(format!("{} cannot be deployed: {}", deploy.name, problems.join("; "))))
 }
 
-/// The first and the last lines that a program wrote while it was started, for the error message if it fails.
-#[derive(Default)]
-struct StartLog {
-    output: Mutex<VecDeque<String>>,
-    /// The first lines of the platform. After a failed start they only repeat the error.
-    warnings: Mutex<Vec<String>>,
-}
-
-impl StartLog {
-    /// Enough for a stack trace.
-    const LINES: usize = 30;
-    /// Some languages name the cause before the stack trace.
-    const FIRST_LINES: usize = 10;
-
-    /// `node` is where the program was started, if the cause may be something that only this node lacks.
-    fn explain(&self, error: PrepareError, node: Option<&Label>) -> ApiError {
-        let place = node.map(|node| format!(" (on node {node}; other nodes have not tried it)")).unwrap_or_default();
-        let lines = self.output.lock().unwrap_or_else(PoisonError::into_inner);
-        let written = lines.iter().map(|line| format!("\n  {line}")).collect::<String>();
-        let written = if written.is_empty() { written } else { format!("; it wrote:{written}") };
-        ApiError::new(error.code(), format!("{error}{place}{written}"))
+impl DeployRequest {
+    fn to_command(&self) -> Command {
+        Command::PutFunction { name: self.name.clone(), spec: self.spec.clone(), expected: self.expected }
     }
 }
 
-impl GuestLog for StartLog {
-    fn line(&self, _invocation: Option<InvocationId>, stream: LogStream, text: &str) {
-        if stream == LogStream::Platform {
-            let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
-            if warnings.len() < Self::FIRST_LINES {
-                warnings.push(text.to_owned());
-            }
-            return;
+/// The function as a deploy has left it.
+fn describe_deploy(
+    catalog: &Catalog,
+    deploy: DeployRequest,
+    change: &Change,
+    committed: &Committed,
+) -> Result<Deployed, ApiError> {
+    let Outcome::FunctionPut { version: number, changed } = committed.outcome else { return Err(change.reused()) };
+    let revision = committed.revision;
+    let retained =
+        catalog.version(&deploy.name, number).filter(|it| it.spec.artifact.digest == deploy.spec.artifact.digest);
+    let version = match (retained, &committed.receipt) {
+        (Some(version), _) => Arc::clone(version),
+        (None, Some(receipt)) => {
+            let DeployRequest { name: function, spec, .. } = deploy;
+            Arc::new(FunctionVersion { function, number, revision, created_ms: receipt.at_ms, spec })
         }
-        let mut lines = self.output.lock().unwrap_or_else(PoisonError::into_inner);
-        if lines.len() == Self::LINES {
-            lines.remove(Self::FIRST_LINES);
-            "...".clone_into(&mut lines[Self::FIRST_LINES]);
-        }
-        lines.push_back(text.to_owned());
-    }
+        (None, None) => return Err(change.superseded(committed, &deploy.name)),
+    };
+    Ok(Deployed { function: function_at(catalog, version), revision, changed, not_ready: Vec::new() })
 }
 
-/// Reports what the runtime does with an artifact. Programs are not compiled, and have no world.
-fn report_preparation(progress: &Progress, spec: &FunctionSpec, world: String) {
-    match spec.runtime {
-        RuntimeKind::Wasm => progress.report("compiling", world),
-        RuntimeKind::Static => {}
-        RuntimeKind::Js if spec.has_processes() => progress.report("installing", "the engine v8, if the node lacks it"),
-        RuntimeKind::Js => progress.report("evaluating", "the top level, for the snapshot"),
-        RuntimeKind::Process => progress.report("unpacking", if spec.is_image() { "the image" } else { "the package" }),
+/// A function with this version as its newest.
+pub(super) fn function_at(catalog: &Catalog, version: Arc<FunctionVersion>) -> Arc<Function> {
+    let live = catalog.functions.get(&version.function).filter(|live| live.versions.contains_key(&version.number));
+    match live {
+        Some(live) if live.latest.number == version.number => Arc::clone(live),
+        Some(live) => Arc::new(Function { changed: version.revision, latest: version, ..Function::clone(live) }),
+        None => Arc::new(Function::new(version)),
     }
 }
 

@@ -6,7 +6,7 @@ use onrush_catalog::{Command, HealthAge, NodeHealth, NodeRecord};
 use onrush_types::{Code, NodeId, RequestId, Revision};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::cluster::find_node;
+use super::{Change, cluster::find_node};
 use crate::{
     Api, ApiError, Operation, StallDetector,
     audit::{self, AuditedChange},
@@ -36,11 +36,10 @@ impl Api {
     ) -> Result<Revision, ApiError> {
         audit::about(AuditedChange::new("node remove", format_args!("node {node}"), None));
         self.allow(None, Operation::ManageNodes)?;
+        let change = Change::new(request, &[b"node remove", node.as_bytes(), &[u8::from(force)]]);
         let catalog = self.catalog(false).await?;
-        if catalog.requests.contains_key(&request) {
-            // The request is repeated, and its node may be gone already. The commit returns the first outcome.
-            let node = find_node(&catalog, node).map_or_else(|_| NodeId(node.parse().unwrap_or(0)), |node| node.id);
-            return self.change(request, Command::RemoveNode { node }).await;
+        if let Some(first) = change.find_outcome(&catalog)? {
+            return Ok(first.revision);
         }
 
         let node = find_node(&catalog, node)?;
@@ -48,7 +47,7 @@ impl Api {
         if !force && catalog.nodes.len() > 1 {
             self.release_node(node).await?;
         }
-        let revision = self.change(request, Command::RemoveNode { node: node.id }).await?;
+        let revision = self.decide(change, Command::RemoveNode { node: node.id }).await?.revision;
 
         // A removed node stops, and so cannot watch its own removal.
         if !force && node.id != self.parts.control.status().answered_by {
@@ -128,7 +127,7 @@ mod tests {
         let name = "n2".parse().unwrap();
         let join =
             Command::AllocateNode { name, peer: "10.0.0.2:7071".to_owned(), roles: Roles::default(), token: None };
-        bench.api.commit(RequestId::new(), join).await.unwrap();
+        crate::testing::commit(&bench, join).await;
         *bench.control.checks.lock().unwrap() = checks.into();
         bench
     }

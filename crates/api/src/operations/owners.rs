@@ -7,7 +7,11 @@ use onrush_types::{Code, Label, RequestId};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::{Api, ApiError, Operation};
+use super::Change;
+use crate::{
+    Api, ApiError, Operation,
+    audit::{self, AuditedChange},
+};
 
 /// A project that is about to use a namespace.
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -59,13 +63,24 @@ impl Api {
         let command =
             name.or_else(|| stand_ins.first().cloned()).map(|name| Command::ClaimNamespace { name, is_shared });
         // During an upgrade, the first release makes the owner.
-        if let Some(command) = command.filter(|command| catalog.allows(command).is_ok()) {
-            self.change(RequestId::new(), command).await?;
-        }
-        if let Some(name) = stand_in {
-            self.change(RequestId::new(), Command::ForgetApp { name: name.clone() }).await?;
-        }
-        Ok(())
+        let claim = command.filter(|command| catalog.allows(command).is_ok());
+        let forget = stand_in.map(|name| Command::ForgetApp { name: name.clone() });
+        let mut commands = claim.into_iter().chain(forget);
+        let Some(first) = commands.next() else { return Ok(()) };
+        self.commit_in_order(first, commands.next()).await
+    }
+
+    /// Once the first command is committed, the second one follows even if the client disconnects.
+    async fn commit_in_order(self: &Arc<Self>, first: Command, second: Option<Command>) -> Result<(), ApiError> {
+        let change = Change::of_command(RequestId::new(), &first);
+        audit::about(AuditedChange::of(&first, change.id));
+        let steps = |api: Arc<Self>, change: Change| async move {
+            api.commit(&change, first).await?;
+            let Some(second) = second else { return Ok(()) };
+            let change = Change::of_command(RequestId::new(), &second);
+            api.record_part(AuditedChange::of(&second, change.id), api.commit(&change, second)).await.map(drop)
+        };
+        self.run_change(change, steps).await
     }
 }
 

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use onrush_catalog::{Alias, Command, Function, Outcome};
+use onrush_catalog::{Alias, Catalog, Command, Committed, Function, Outcome};
 use onrush_types::{
     AliasTarget, Annotations, Code, FunctionName, Label, ReleaseNumber, RequestId, Revision, VersionNumber,
 };
 
-use super::apps::check_rollback;
-use super::is_expected;
+use super::{Change, apps::check_rollback, is_expected};
 use crate::{Api, ApiError, Operation};
 
 /// A request to publish the newest version of a function.
@@ -77,10 +76,11 @@ impl Api {
     pub async fn publish(self: &Arc<Self>, publish: PublishRequest) -> Result<Published, ApiError> {
         let PublishRequest { name, annotations, expected, request } = publish;
         let command = Command::Publish { name: name.clone(), annotations, expected };
-        let decided = self.decide(request, command).await;
-        let (revision, outcome) = decided.map_err(|error| self.mark_outdated_function(error, &name, expected))?;
-        let Outcome::Published { release, version, changed } = outcome else { return Err(reused_request(request)) };
-        Ok(Published { release, version, revision, changed })
+        let change = Change::of_command(request, &command);
+        let decided = self.decide(change.clone(), command).await;
+        let committed = decided.map_err(|error| self.mark_outdated_function(error, &name, expected))?;
+        let Outcome::Published { release, version, changed } = committed.outcome else { return Err(change.reused()) };
+        Ok(Published { release, version, revision: committed.revision, changed })
     }
 
     /// Withdraws a release.
@@ -96,22 +96,17 @@ impl Api {
     /// Creates an alias, or changes its target. [`ApiError::is_outdated`] tells whether a conflict is due to the
     /// expected revision.
     pub async fn set_alias(self: &Arc<Self>, alias: AliasRequest) -> Result<SetAliasOutcome, ApiError> {
-        let AliasRequest { name, target, annotations, expected, request } = alias;
-        let AliasName { function, alias } = name.clone();
-        let command = Command::SetAlias { name: function, alias, target, annotations, expected };
-        let decided = self.decide(request, command).await;
-        let (revision, outcome) = decided.map_err(|error| {
+        self.commit_alias(Change::of_command(alias.request, &alias.to_command()), alias).await
+    }
+
+    async fn commit_alias(self: &Arc<Self>, change: Change, alias: AliasRequest) -> Result<SetAliasOutcome, ApiError> {
+        let decided = self.decide(change.clone(), alias.to_command()).await;
+        let committed = decided.map_err(|error| {
             self.mark_outdated(error, |catalog| {
-                let alias = catalog.functions.get(&name.function).and_then(|known| known.aliases.get(&name.alias));
-                is_expected(expected, alias.map(|alias| alias.changed))
+                is_expected(alias.expected, find_alias(catalog, &alias.name).map(|known| known.changed))
             })
         })?;
-        let Outcome::AliasPut { changed } = outcome else { return Err(reused_request(request)) };
-        let alias = self.alias(&name, false).await.map_err(|_| {
-            let why = format!("alias {} was set and then removed by another request", name.alias);
-            ApiError::new(Code::Conflict, why)
-        })?;
-        Ok(SetAliasOutcome { alias, revision, changed })
+        describe_alias(&*self.catalog(false).await?, &alias.name, Some(&alias), &change, &committed)
     }
 
     /// One alias.
@@ -127,30 +122,31 @@ impl Api {
         request: RequestId,
     ) -> Result<SetAliasOutcome, ApiError> {
         self.allow(Some(&name.function.namespace), Operation::ChangeFunction)?;
+        let change = Change::new(request, &[b"alias rollback", format!("{}@{}", name.function, name.alias).as_bytes()]);
         // Read fresh, because another node may have just set the alias, and the result depends on it.
-        let alias = self.alias(&name, true).await?;
-        let catalog = self.catalog(false).await?;
-        let is_repeated = catalog.requests.contains_key(&request);
+        let catalog = self.catalog_for(&change).await?;
+        if let Some(first) = change.find_outcome(&catalog)? {
+            return describe_alias(&catalog, &name, None, &change, &first);
+        }
+
+        let alias = self.alias(&name, false).await?;
         let previous = alias.previous.filter(|previous| alias.target.only() != Some(*previous));
         let spec_of = |number| Some(&catalog.functions.get(&name.function)?.versions.get(&number)?.spec);
-        if let Some(wanted) = previous.filter(|_| !is_repeated).and_then(spec_of) {
+        let Some(previous) = previous else {
+            let state = match alias.previous {
+                Some(_) => "is at its previous version already",
+                None => "has no previous version that still exists",
+            };
+            let why = format!("alias {} of {} {state}; it points to {}", name.alias, name.function, alias.target);
+            return Err(ApiError::new(Code::Conflict, why));
+        };
+        if let Some(wanted) = spec_of(previous) {
             let mut live = alias.target.versions().filter_map(spec_of);
             live.try_for_each(|live| check_rollback(&catalog, &name.function, live, wanted))?;
         }
-        let target = match previous {
-            Some(previous) => AliasTarget::at(previous),
-            // A repeated request returns its first outcome, whatever the target is.
-            None if is_repeated => alias.target.clone(),
-            None => {
-                let state = match alias.previous {
-                    Some(_) => "is at its previous version already",
-                    None => "has no previous version that still exists",
-                };
-                let why = format!("alias {} of {} {state}; it points to {}", name.alias, name.function, alias.target);
-                return Err(ApiError::new(Code::Conflict, why));
-            }
-        };
-        self.set_alias(AliasRequest { name, target, annotations: None, expected: Some(alias.changed), request }).await
+        let target = AliasTarget::at(previous);
+        let set = AliasRequest { name, target, annotations: None, expected: Some(alias.changed), request };
+        self.commit_alias(change, set).await
     }
 
     /// Removes an alias.
@@ -159,8 +155,38 @@ impl Api {
     }
 }
 
-fn reused_request(request: RequestId) -> ApiError {
-    ApiError::new(Code::Conflict, format!("request id {request} was used for another change already"))
+impl AliasRequest {
+    fn to_command(&self) -> Command {
+        let Self { name, target, annotations, expected, .. } = self.clone();
+        Command::SetAlias { name: name.function, alias: name.alias, target, annotations, expected }
+    }
+}
+
+fn find_alias<'a>(catalog: &'a Catalog, name: &AliasName) -> Option<&'a Arc<Alias>> {
+    catalog.functions.get(&name.function)?.aliases.get(&name.alias)
+}
+
+/// The alias as a request has left it. Without a receipt, `sent` tells its target.
+fn describe_alias(
+    catalog: &Catalog,
+    name: &AliasName,
+    sent: Option<&AliasRequest>,
+    change: &Change,
+    committed: &Committed,
+) -> Result<SetAliasOutcome, ApiError> {
+    let Outcome::AliasPut { changed } = committed.outcome else { return Err(change.reused()) };
+    let revision = committed.revision;
+    if let Some(alias) = find_alias(catalog, name).filter(|alias| alias.changed <= revision) {
+        return Ok(SetAliasOutcome { alias: Arc::clone(alias), revision, changed });
+    }
+
+    let annotations = sent.and_then(|sent| sent.annotations.clone()).unwrap_or_default();
+    let alias = match (committed.receipt.as_ref().and_then(|receipt| receipt.alias.as_deref()), sent) {
+        (Some(recorded), _) => Alias { annotations, ..recorded.clone() },
+        (None, Some(sent)) => Alias { target: sent.target.clone(), previous: None, changed: revision, annotations },
+        (None, None) => return Err(change.superseded(committed, format_args!("alias {}", name.alias))),
+    };
+    Ok(SetAliasOutcome { alias: Arc::new(alias), revision, changed })
 }
 
 fn no_alias(function: &Function, alias: &Label) -> ApiError {

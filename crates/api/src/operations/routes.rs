@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use onrush_catalog::{Catalog, Command, Function, Outcome, Route};
+use onrush_catalog::{Catalog, Command, Committed, Function, Outcome, Route};
 use onrush_filters::check_route;
 use onrush_types::{Code, FunctionName, Label, Qualifier, RequestId, Revision, RouteName, RouteSpec};
 
-use super::is_expected;
+use super::{Change, is_expected};
 use crate::{
     Api, ApiError, Operation,
     audit::{self, AuditedChange},
@@ -46,33 +46,28 @@ impl Api {
         }
         let route = request.name.clone();
         let expected = request.expected;
-        let api = Arc::clone(self);
-        let set = self.owned(async move { api.commit_route(request).await }).await;
+        let sent =
+            Command::SetRoute { name: route.clone(), spec: request.spec.clone(), needs_idempotence: false, expected };
+        let change = Change::of_command(request.request, &sent);
+        let set = self.run_change(change, |api, change| async move { api.commit_route(&change, request).await }).await;
         let current = |catalog: &Catalog| catalog.routes.get(&route).map(|route| route.changed);
-        set.map_err(|error| self.mark_outdated(error, |catalog| is_expected(expected, current(catalog))))
+        let set = set.map_err(|error| self.mark_outdated(error, |catalog| is_expected(expected, current(catalog))))?;
+        self.await_spread(set.revision).await;
+        Ok(set)
     }
 
-    async fn commit_route(&self, request: RouteRequest) -> Result<SetRouteOutcome, ApiError> {
-        let RouteRequest { name, spec, expected, request } = request;
-        let known = self.catalog(false).await?;
-        if !known.requests.contains_key(&request) && check_route_request(&known, &name, &spec).is_err() {
-            // Checked again with a fresh catalog, because another node may have just deployed the function. If the
-            // local catalog has no objection, `apply` has the last word anyway.
-            check_route_request(&*self.catalog(true).await?, &name, &spec)?;
-        }
-        if !known.requests.contains_key(&request) && check_host_owner(&known, &name, &spec).is_err() {
-            check_host_owner(&*self.catalog(true).await?, &name, &spec)?;
+    async fn commit_route(&self, change: &Change, request: RouteRequest) -> Result<SetRouteOutcome, ApiError> {
+        let RouteRequest { name, spec, expected, .. } = request;
+        let catalog = self.catalog_for(change).await?;
+        if change.find_outcome(&catalog)?.is_none() {
+            check_route_request(&catalog, &name, &spec)?;
+            check_host_owner(&catalog, &name, &spec)?;
         }
         let needs_idempotence = !check_route(&spec, false).is_empty();
-        let command = Command::SetRoute { name: name.clone(), spec, needs_idempotence, expected };
-        let (revision, outcome) = self.commit(request, command).await?;
-        let Outcome::RoutePut { changed } = outcome else {
-            let why = format!("request id {request} was used for another change already");
-            return Err(ApiError::new(Code::Conflict, why));
-        };
-        let route = self.describe_route(&name, false).await.map_err(|_| {
-            ApiError::new(Code::Conflict, format!("route {name} was set and then removed by another request"))
-        })?;
+        let command = Command::SetRoute { name: name.clone(), spec: spec.clone(), needs_idempotence, expected };
+        let Committed { revision, outcome, .. } = self.commit(change, command).await?;
+        let Outcome::RoutePut { changed } = outcome else { return Err(change.reused()) };
+        let route = route_at(&*self.catalog(false).await?, Route { name, changed: revision, spec, needs_idempotence });
         Ok(SetRouteOutcome { route, revision, changed })
     }
 
@@ -105,6 +100,12 @@ impl Api {
     ) -> Result<Revision, ApiError> {
         self.change(request, Command::RemoveRoute { name }).await
     }
+}
+
+/// The route that a request has set at the revision `set.changed`: the catalog's, unless that has changed since.
+pub(super) fn route_at(catalog: &Catalog, set: Route) -> Arc<Route> {
+    let unchanged = catalog.routes.get(&set.name).filter(|live| live.changed <= set.changed);
+    unchanged.map_or_else(|| Arc::new(set), Arc::clone)
 }
 
 /// Refuses a route that gateways would never serve.

@@ -5,8 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use onrush_catalog::{Catalog, Command, SecretRecord};
 use onrush_types::{Label, RequestId, Revision, SecretName, SecretValue};
 
+use super::{Change, change::fingerprint};
 use crate::{
     Api, ApiError, Operation,
+    access::caller_identity,
     audit::{self, AuditedChange},
 };
 
@@ -36,15 +38,27 @@ impl Api {
         let SecretRequest { name, value, request } = request;
         audit::about(AuditedChange::new("secret set", format_args!("{}/{}", name.namespace, name.name), Some(request)));
         self.allow(Some(&name.namespace), Operation::ChangeSecret)?;
+        let change = self.identify_secret_request(request, &name, &value);
         // Read fresh, because the catalog only accepts values that are encrypted with the current key.
         let key = self.catalog(true).await?.keys.current;
         let value = self.parts.vault.seal(&name, &value, key);
         let value = value.map_err(|error| ApiError::new(error.code(), error.to_string()))?;
-        let changed = self.change(request, Command::SetSecret { name, value }).await;
+        let committed = self.commit_allowed(change, Command::SetSecret { name, value }).await;
         let is_current = |catalog: &Catalog| catalog.keys.current == key;
-        let revision = changed.map_err(|error| self.mark_outdated(error, is_current))?;
-        let laggards = self.parts.control.laggards(revision, self.config.spread_timeout).await;
+        let revision = committed.map_err(|error| self.mark_outdated(error, is_current))?.revision;
+        let laggards = self.await_spread(revision).await;
         Ok((revision, self.node_names(&laggards).await?))
+    }
+
+    /// The fingerprint is an HMAC with the cluster's keys, so a copy of the catalog does not confirm a guess of the
+    /// value. It covers the caller, so that others cannot test guesses by repeating the id.
+    fn identify_secret_request(&self, request: RequestId, name: &SecretName, value: &SecretValue) -> Change {
+        let caller = caller_identity().unwrap_or_default();
+        let sent = fingerprint(&[name.to_string().as_bytes(), value.expose().as_bytes(), caller.as_bytes()]);
+        let keyed = self.parts.vault.derive_keys("request fingerprints", &sent.to_string());
+        let mut change = Change::new(request, &[]);
+        change.fingerprints = keyed.iter().map(onrush_trust::Secret::hash).collect();
+        change
     }
 
     /// Secrets of one namespace, or of all that the caller may read, by name.

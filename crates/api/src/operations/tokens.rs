@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::{Catalog, Command, Grant, Proposal, TokenRecord};
 use onrush_trust::{Secret, Token, TokenKind};
-use onrush_types::{Code, Label, Permission, Rate, RequestId, Revision, to_millis};
+use onrush_types::{Code, Digest, Label, Permission, Rate, RequestId, Revision, to_millis};
 use tokio::time::{Instant, sleep};
 
+use super::Change;
 use crate::{Api, ApiError, Operation, access::is_oidc_user};
 
 /// Default and maximum lifetimes.
@@ -50,22 +51,25 @@ impl Api {
         if life > MAX_LIFETIME {
             return Err(ApiError::bad_request("life: at most ten years"));
         }
-        if self.catalog(false).await?.requests.contains_key(&request) {
+        let life_ms = to_millis(life);
+        let add = |hash| Command::AddToken { name: name.clone(), hash, grant: grant.clone(), life_ms, rate };
+        let change = Change::of_command(request, &add(Digest([0; 32])));
+        self.wait_for_new_era().await;
+
+        let secret = Secret::random().map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
+        let token = Token { kind, name: name.clone(), secret, authority };
+        let hash = token.secret.hash();
+        self.decide(change, add(hash)).await?;
+        // A repeated request has the outcome of the first one, whose secret is not stored.
+        let catalog = self.catalog(false).await?;
+        let Some(created) = catalog.tokens.get(&name).filter(|record| record.hash == hash) else {
             let why = format!(
                 "this request created the token {name} before, and its text is shown only once; revoke it and create \
                  another"
             );
             return Err(ApiError::new(Code::Conflict, why));
-        }
-        self.wait_for_new_era().await;
-
-        let secret = Secret::random().map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
-        let token = Token { kind, name: name.clone(), secret, authority };
-        let life_ms = to_millis(life);
-        let expires_ms = self.parts.clock.now_ms().saturating_add(life_ms);
-        let command = Command::AddToken { name, hash: token.secret.hash(), grant, life_ms, rate };
-        self.change(request, command).await?;
-        Ok((token.to_text(), expires_ms))
+        };
+        Ok((token.to_text(), created.expires_ms))
     }
 
     /// Waits a moment if the time has gone back and the catalog has not recorded that yet. A token from before the end
@@ -94,7 +98,7 @@ impl Api {
         let mut administrators = catalog.tokens.values().filter(is_administrator).map(|token| &token.name);
         let is_last = administrators.next() == Some(&name) && administrators.next().is_none();
         // An administrator from an identity provider keeps access without the token.
-        if is_last && !is_oidc_user() {
+        if is_last && !is_oidc_user() && !catalog.requests.contains_key(&request) {
             let why = format!(
                 "{name} is the only token with administrator rights, so no other token could be created without it. \
                  Create another one first (`onrush token create NAME --allow '*:admin'`)"

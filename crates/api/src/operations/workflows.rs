@@ -54,9 +54,7 @@ impl Api {
         name: WorkflowName,
         spec: Option<WorkflowSpec>,
     ) -> Result<(), ApiError> {
-        let revision = self.change(RequestId::new(), Command::SetWorkflow { name, spec }).await?;
-        self.parts.control.laggards(revision, self.config.spread_timeout).await;
-        Ok(())
+        self.change(RequestId::new(), Command::SetWorkflow { name, spec }).await.map(drop)
     }
 
     fn allow_workflow_change(&self, change: &'static str, name: &WorkflowName) -> Result<(), ApiError> {

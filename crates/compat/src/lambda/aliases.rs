@@ -74,7 +74,7 @@ pub(super) async fn update(api: &Arc<Api>, request: &LambdaRequest) -> LambdaRes
     let label = alias_label(&request.path.part);
     let Some(alias) = function.aliases.get(&label) else { return Err(missing(request, &function, "Alias not found")) };
     let current = revision_id(&function, &alias_name(&label, &alias.annotations), alias.changed);
-    if document.revision_id.is_some_and(|seen| seen != current) {
+    if document.revision_id.is_some_and(|seen| seen != current) && !request.is_repeated(api, 1).await {
         return Err(outdated_revision());
     }
     let (main, routing) = current_target(&function, alias);

@@ -96,7 +96,9 @@ pub(super) async fn update_code(api: &Arc<Api>, request: &LambdaRequest) -> Lamb
     let named = request.unqualified_name()?;
     let UpdateDocument { publish, dry_run, revision_id, architectures, publish_to } = request.document()?;
     let function = request.readable_function(api, &named).await?;
-    check_revision(&function, revision_id.as_deref())?;
+    if !request.is_repeated(api, DEPLOY).await {
+        check_revision(&function, revision_id.as_deref())?;
+    }
     let mut spec = function.latest.spec.clone();
     let stored = |member: &str| spec.annotations.get(&annotation_key(member));
     let managed = spec.process.managed.or_else(|| stored("Runtime")?.parse().ok());
@@ -147,7 +149,9 @@ async fn publish_and_show(
         publish_newest(api, request, function, Default::default()).await?
     } else {
         // Read again, because annotations were added after the deploy.
-        VersionView::newest(&api.describe(&function.name, false).await.map_err(to_lambda_error)?)
+        let live = api.describe(&function.name, false).await;
+        let annotations = Arc::clone(live.as_ref().map_or(&function.annotations, |live| &live.annotations));
+        VersionView::newest(&Arc::new(Function { annotations, ..function.clone() }))
     };
     json(status, &shown.configuration(&request.region))
 }

@@ -139,7 +139,9 @@ pub(super) async fn get(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult
 
 pub(super) async fn delete(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult {
     let (function, qualifier) = find_target(api, request).await?;
-    CONFIGS.get(&function, &qualifier).ok_or_else(|| missing(request, &lambda_name(&function), &qualifier))?;
+    if CONFIGS.get(&function, &qualifier).is_none() && !request.is_repeated(api, 1).await {
+        return Err(missing(request, &lambda_name(&function), &qualifier));
+    }
     CONFIGS.set(api, request, &function, &qualifier, None, None).await?;
     no_content()
 }

@@ -10,9 +10,9 @@ use serde_json::{Map, Value, json as document};
 use super::{
     LambdaResult, code,
     configuration::{LATEST, VersionView, lambda_name},
-    create::redeploy,
+    create::{DEPLOY, redeploy},
     reply::{json, no_content, to_lambda_error},
-    request::LambdaRequest,
+    request::{LambdaRequest, onrush_name},
     revision::check_revision,
     settings::apply_settings,
     tags::tags_of,
@@ -56,7 +56,9 @@ pub(super) async fn get_configuration(api: &Arc<Api>, request: &LambdaRequest) -
 pub(super) async fn update_configuration(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult {
     let settings: Map<String, Value> = request.document()?;
     let function = request.readable_function(api, &request.unqualified_name()?).await?;
-    check_revision(&function, settings.get("RevisionId").and_then(Value::as_str))?;
+    if !request.is_repeated(api, DEPLOY).await {
+        check_revision(&function, settings.get("RevisionId").and_then(Value::as_str))?;
+    }
     let mut spec = function.latest.spec.clone();
     apply_settings(&settings, &mut spec)?;
     let function = redeploy(api, request, &function, spec).await?;
@@ -65,6 +67,10 @@ pub(super) async fn update_configuration(api: &Arc<Api>, request: &LambdaRequest
 
 pub(super) async fn delete(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult {
     let named = request.function_name()?;
+    if named.qualifier.is_none() && request.is_repeated(api, 1).await {
+        api.remove(onrush_name(&named.name)?, false, request.change_id(1)).await.map_err(to_lambda_error)?;
+        return no_content();
+    }
     let function = request.readable_function(api, &named).await?;
     let QualifiedName { qualifier: Some(qualifier), .. } = &named else {
         api.remove(function.name.clone(), false, request.change_id(1)).await.map_err(to_lambda_error)?;

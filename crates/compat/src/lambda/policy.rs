@@ -100,9 +100,10 @@ pub(super) async fn add(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult
         ));
     };
     let seen = text("RevisionId");
-    policy.check_revision(seen)?;
+    let is_new = !request.is_repeated(api, 1).await;
+    policy.check_revision(seen.filter(|_| is_new))?;
     let name = stored_name(&policy.qualifier, id);
-    if STATEMENTS.get(&policy.function, &name).is_some() {
+    if is_new && STATEMENTS.get(&policy.function, &name).is_some() {
         let why = format!(
             "The statement id ({id}) provided already exists. Please provide a new statement id, or remove the \
             existing statement."
@@ -140,9 +141,11 @@ pub(super) async fn get(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult
 pub(super) async fn remove(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult {
     let policy = Policy::find(api, request).await?;
     let name = stored_name(&policy.qualifier, &request.path.part);
-    STATEMENTS.get(&policy.function, &name).ok_or_else(missing_resource)?;
     let seen = request.query("RevisionId");
-    policy.check_revision(seen)?;
+    if !request.is_repeated(api, 1).await {
+        STATEMENTS.get(&policy.function, &name).ok_or_else(missing_resource)?;
+        policy.check_revision(seen)?;
+    }
     policy.store(api, request, &name, None, seen).await?;
     no_content()
 }

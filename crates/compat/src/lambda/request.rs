@@ -147,6 +147,11 @@ impl LambdaRequest {
         text.parse().unwrap_or_else(|_| RequestId::new())
     }
 
+    /// Whether an earlier attempt has made the change number `step`, and has thereby outdated the request's conditions.
+    pub(super) async fn is_repeated(&self, api: &Api, step: u8) -> bool {
+        api.catalog(false).await.is_ok_and(|catalog| catalog.requests.contains_key(&self.change_id(step)))
+    }
+
     /// The function that the client names, if the client may read it.
     pub(super) async fn readable_function(
         &self,

@@ -20,6 +20,7 @@ use crate::testing::{bench, bench_with, bench_with_keys, private_bench};
 mod calls;
 mod links;
 mod releases;
+mod retries;
 mod settings;
 mod terraform;
 

@@ -96,7 +96,7 @@ fn url_configuration(gateway: &str, request: &LambdaRequest, function: &Function
 
 pub(super) async fn create(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult {
     let (function, alias) = find_target(api, request).await?;
-    if URLS.get(&function, &alias).is_some() {
+    if URLS.get(&function, &alias).is_some() && !request.is_repeated(api, 1).await {
         let arn = request.region.arn(&lambda_name(&function), None);
         let why = format!(
             "Failed to create function url config for [functionArn = {arn}]. Error message:  FunctionUrlConfig exists \
@@ -136,7 +136,9 @@ pub(super) async fn get(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult
 
 pub(super) async fn delete(api: &Arc<Api>, request: &LambdaRequest) -> LambdaResult {
     let (function, alias) = find_target(api, request).await?;
-    URLS.get(&function, &alias).ok_or_else(missing_resource)?;
+    if URLS.get(&function, &alias).is_none() && !request.is_repeated(api, 1).await {
+        return Err(missing_resource());
+    }
     URLS.set(api, request, &function, &alias, None, None).await?;
     no_content()
 }

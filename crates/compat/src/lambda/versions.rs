@@ -32,8 +32,9 @@ pub(super) async fn publish(api: &Arc<Api>, request: &LambdaRequest) -> LambdaRe
     let PublishDocument { code_sha256, description, revision_id, publish_to } = request.document()?;
     check_supported(&publish_to.map(|target| ("PublishTo".to_owned(), target)).into_iter().collect())?;
     let function = request.readable_function(api, &request.unqualified_name()?).await?;
-    check_revision(&function, revision_id.as_deref())?;
-    if let Some(asked) = code_sha256 {
+    let is_new = !request.is_repeated(api, PUBLISH).await;
+    check_revision(&function, revision_id.as_deref().filter(|_| is_new))?;
+    if let Some(asked) = code_sha256.filter(|_| is_new) {
         let newest = VersionView::newest(&function).configuration(&request.region);
         let own = newest["CodeSha256"].as_str().unwrap_or_default();
         if own != asked {

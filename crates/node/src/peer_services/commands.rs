@@ -1,4 +1,4 @@
-//! One-off commands on other nodes, and this node's commands for them, over gRPC.
+//! One-off commands and trial starts on other nodes, and on this node for them, over gRPC.
 
 mod messages; // jobs, events and outcomes as messages
 
@@ -9,11 +9,11 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream::BoxStream};
 use onrush_api::{
     Api,
-    operations::{CommandJob, CommandPeers},
+    operations::{CommandJob, CommandPeers, TrialDeclined, TrialJob, TrialReport},
 };
 use onrush_proto::{
     internal::{
-        CommandControl, CommandReport,
+        CommandControl, CommandReport, TrialReply, TrialRequest,
         command_control::Action,
         command_report::Event,
         commands_client::CommandsClient,
@@ -31,7 +31,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::messages::{decode_failure, decode_job, encode_event, encode_job, encode_outcome};
+use self::messages::{
+    decode_failure, decode_job, decode_report, decode_trial, encode_event, encode_job, encode_outcome, encode_report,
+    encode_trial,
+};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -68,6 +71,13 @@ impl Commands for CommandsService {
         let (reports, sent) = mpsc::channel(MESSAGE_BUFFER);
         tokio::spawn(serve_command(Arc::clone(&self.api), job, controls, reports));
         Ok(Response::new(ReceiverStream::new(sent).map(|event| CommandReport { event: Some(event) }).map(Ok).boxed()))
+    }
+
+    async fn try_start(&self, request: Request<TrialRequest>) -> Result<Response<TrialReply>, Status> {
+        check_identity(&request, self.cluster, self.me)?;
+        let job =
+            decode_trial(request.into_inner()).ok_or_else(|| Status::invalid_argument("the version is invalid"))?;
+        Ok(Response::new(encode_report(self.api.try_start_here(&job).await?)))
     }
 }
 
@@ -146,6 +156,15 @@ impl CommandPeers for RemoteCommands {
             outcome = read_reports(reports, events, stop, &may_send) => outcome,
             ((), ()) = send_all => Err(lost()),
         }
+    }
+
+    async fn try_start(&self, node: NodeId, job: &TrialJob) -> Result<TrialReport, TrialDeclined> {
+        let decline = |status: Status| match status.code() {
+            tonic::Code::Unimplemented => TrialDeclined::Unsupported,
+            _ => TrialDeclined::Unavailable(status.message().to_owned()),
+        };
+        let mut client = CommandsClient::new(self.0.channel(node).map_err(decline)?);
+        Ok(decode_report(client.try_start(encode_trial(job)).await.map_err(decline)?.into_inner()))
     }
 }
 

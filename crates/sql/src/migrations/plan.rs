@@ -97,6 +97,11 @@ impl Migrations {
         self.iter().next().is_none()
     }
 
+    /// The name and the checksum of each file.
+    pub fn checksums(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.files.iter().map(|file| (file.name.as_str(), file.checksum.as_str()))
+    }
+
     /// Without the empty files.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Migration> {
         self.files.iter().filter(|file| !file.is_empty)

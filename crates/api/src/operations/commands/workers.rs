@@ -10,7 +10,10 @@ use onrush_trust::open_function_secrets;
 use onrush_types::{Code, CodedError, FunctionName, FunctionSpec, InvocationId, LogStream, NodeId, VersionNumber};
 use tokio::{sync::mpsc, time::timeout};
 
-use crate::{Api, ApiError};
+use crate::{
+    Api, ApiError,
+    operations::{TrialDeclined, TrialJob, TrialReport},
+};
 
 /// How many workers may decline a command before it fails.
 const MAX_WORKERS_ASKED: usize = 3;
@@ -30,11 +33,14 @@ pub struct CommandJob {
     pub command: CommandSpec,
 }
 
-/// Runs commands on other nodes.
+/// Runs commands and trial starts on other nodes.
 #[async_trait]
 pub trait CommandPeers: Send + Sync {
     /// The same as [`Api::run_command_here`] on that node.
     async fn run(&self, node: NodeId, job: &CommandJob, io: &mut CommandIo) -> CommandResult;
+
+    /// The same as [`Api::try_start_here`] on that node.
+    async fn try_start(&self, node: NodeId, job: &TrialJob) -> Result<TrialReport, TrialDeclined>;
 }
 
 /// Turns the platform's lines into notices. The output itself reaches the caller unchanged, and is not logged.

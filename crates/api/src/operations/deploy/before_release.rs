@@ -9,13 +9,13 @@ use onrush_catalog::Catalog;
 use onrush_runtime::{CommandEvent, CommandHandle, CommandIo, CommandLine, CommandSpec, GuestLog, LineWriter};
 use onrush_sql::Database;
 use onrush_types::{Code, FunctionName, FunctionSpec, InvocationId, LogStream, VersionNumber};
-use tokio::{sync::mpsc, time::timeout};
+use tokio::sync::mpsc;
 
-use super::{DeployRequest, Progress, Step, WARNING_STEP};
+use super::{DeployRequest, Progress, WARNING_STEP};
 use crate::{
     Api, ApiError,
     audit::AuditedChange,
-    operations::commands::{COMMAND_TIMEOUT, CommandJob, CommandLease, CommandSlot, KEEP_ALIVE_INTERVAL},
+    operations::commands::{COMMAND_TIMEOUT, CommandJob, CommandLease, CommandSlot},
 };
 
 /// The name of steps that are lines of the command's output, or about it.
@@ -111,7 +111,7 @@ impl Api {
             self.record_part(change, run).await.map_err(add_earlier)?;
         }
         for (deploy, _) in &pending.versions {
-            let prepared = self.prepare(deploy, &progress.of_function(&deploy.name)).await;
+            let prepared = self.prepare(deploy, databases, &progress.of_function(&deploy.name)).await;
             let name_function = |error: ApiError| ApiError::new(error.code, format!("{}: {error}", deploy.name));
             prepared.map_err(|error| pending.add_finished(name_function(error)))?;
         }
@@ -153,29 +153,6 @@ impl Api {
         let written: String = tail.unwrap_or_default().iter().map(|line| format!("\n  {line}")).collect();
         let written = if written.is_empty() { written } else { format!("; it wrote:{written}") };
         Err(ApiError::new(error.code, format!("{}: before-release failed: {error}{written}", deploy.name)))
-    }
-}
-
-impl Progress {
-    /// Runs long work with a step now and then, until the client disconnects.
-    async fn keep_alive<T>(&self, work: impl Future<Output = T>) -> Result<T, ApiError> {
-        let Some(listener) = &self.listener else { return Ok(work.await) };
-        let watch = async {
-            while timeout(KEEP_ALIVE_INTERVAL, listener.closed()).await.is_err() {
-                self.report("waiting", "for before-release");
-            }
-        };
-        tokio::select! {
-            outcome = work => Ok(outcome),
-            () = watch => Err(ApiError::new(Code::Conflict, "the client has disconnected")),
-        }
-    }
-
-    /// Unlike [`Progress::report`], it waits for a slow listener.
-    async fn deliver(&self, step: &'static str, detail: String) {
-        if let Some(listener) = &self.listener {
-            drop(listener.send(Step { function: self.function.clone(), step, detail }).await);
-        }
     }
 }
 

@@ -1,9 +1,11 @@
 use std::sync::atomic::Ordering;
 
+use futures::FutureExt as _;
 use onrush_catalog::CatalogStore as _;
-use onrush_types::{ArtifactRef, NodeId};
+use onrush_types::{ArtifactRef, NodeId, VersionNumber};
+use tokio::sync::mpsc;
 
-use super::*;
+use super::{trial::report_preparation, *};
 use crate::testing::{Bench, bench};
 
 fn request_for(artifact: ArtifactRef) -> DeployRequest {
@@ -160,17 +162,6 @@ async fn without_a_quorum_a_deploy_is_unavailable_and_reads_go_on() {
 }
 
 #[tokio::test]
-async fn a_client_that_disconnects_does_not_cancel_its_deploy() {
-    let bench = bench();
-    let request = request_for(bench.artifacts.add(b"component"));
-    let mut deploying = Box::pin(deploy(&bench, request.clone()));
-    assert!(futures::poll!(&mut deploying).is_pending(), "the deploy ended before the client disconnected");
-    drop(deploying);
-    bench.api.drained().await;
-    assert!(bench.api.describe(&request.name, false).await.is_ok());
-}
-
-#[tokio::test]
 async fn only_a_node_without_isolation_warns_that_egress_is_not_enforced() {
     for (lacks_isolation, egress) in [(true, true), (true, false), (false, true)] {
         let bench = crate::testing::bench_with(crate::Config { lacks_isolation, ..crate::Config::default() });
@@ -185,28 +176,14 @@ async fn only_a_node_without_isolation_warns_that_egress_is_not_enforced() {
 }
 
 #[tokio::test]
-async fn a_release_whose_client_has_gone_is_not_committed() {
-    use crate::operations::{ReleaseOptions, ReleaseRequest};
-
-    let bench = bench();
-    let raise = Command::SetLevel { level: onrush_types::ClusterVersion::NEWEST, held: false };
-    bench.api.commit(RequestId::new(), raise).await.unwrap();
-    let DeployRequest { name, spec, request, .. } = request_for(bench.artifacts.add(b"component"));
-    let content = onrush_catalog::ReleaseContent { functions: [(name.name, spec)].into(), ..Default::default() };
-    let options = ReleaseOptions { user: String::new(), is_dry_run: false, request };
-    let release = ReleaseRequest {
-        namespace: name.namespace,
-        app: None,
-        content,
-        migrations: Default::default(),
-        commit: String::new(),
-        prune: false,
-        expected: None,
-        options,
-    };
-
-    let (steps, _) = mpsc::channel(1);
-    let error = bench.api.release(release, Progress::new(steps)).await.unwrap_err();
-    assert!(error.message.contains("disconnected"), "{error}");
-    assert!(bench.store.watch().borrow().functions.is_empty());
+async fn a_slow_reader_misses_no_warning_after_a_long_output() {
+    let (sender, mut steps) = mpsc::channel(STEP_BUFFER);
+    let progress = Progress::new(sender);
+    let mut lines = 0;
+    while tokio::task::unconstrained(progress.deliver("line", String::new())).now_or_never().is_some() {
+        lines += 1;
+    }
+    progress.report(WARNING_STEP, "late");
+    assert!((1..1_000).contains(&lines), "the output must wait for the reader: {lines}");
+    assert_eq!(std::iter::from_fn(|| steps.try_recv().ok()).last().unwrap().detail, "late");
 }

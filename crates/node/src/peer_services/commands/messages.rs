@@ -1,9 +1,11 @@
-//! One-off commands, their events and their outcomes as messages between nodes.
+//! One-off commands and trial starts, their events and their outcomes as messages between nodes.
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_api::operations::CommandJob;
-use onrush_proto::internal::{CommandFailure, CommandStart, CommandTerminal, command_report::Event};
+use onrush_api::operations::{CommandJob, TrialJob, TrialReport};
+use onrush_proto::internal::{
+    CommandFailure, CommandStart, CommandTerminal, Refusal, TrialReply, TrialRequest, command_report::Event,
+};
 use onrush_runtime::{CommandError, CommandEvent, CommandLine, CommandResult, CommandSpec, Terminal};
 use onrush_types::{Code, CodedError, FunctionName, VersionNumber, to_millis};
 
@@ -73,4 +75,31 @@ pub(super) fn encode_outcome(outcome: CommandResult) -> Event {
 pub(super) fn decode_failure(failure: CommandFailure) -> CommandError {
     let error = CodedError::new(Code::from_name(&failure.code).unwrap_or(Code::Internal), failure.message);
     if failure.is_declined { CommandError::Declined(error) } else { CommandError::Failed(error) }
+}
+
+pub(super) fn encode_trial(job: &TrialJob) -> TrialRequest {
+    TrialRequest {
+        function: Some((&job.function).into()),
+        spec: Some((&job.spec).into()),
+        databases: job.databases.iter().map(|database| encode_database(database)).collect(),
+    }
+}
+
+pub(super) fn decode_trial(request: TrialRequest) -> Option<TrialJob> {
+    let databases = request.databases.iter().map(|database| decode_database(Some(database)).ok().map(Arc::new));
+    Some(TrialJob {
+        function: request.function?.try_into().ok()?,
+        spec: request.spec?.try_into().ok()?,
+        databases: databases.collect::<Option<_>>()?,
+    })
+}
+
+pub(super) fn encode_report(report: TrialReport) -> TrialReply {
+    TrialReply { failure: report.failure.as_ref().map(Into::into), output: report.output, warnings: report.warnings }
+}
+
+pub(super) fn decode_report(reply: TrialReply) -> TrialReport {
+    let decode =
+        |failure: Refusal| CodedError::new(Code::from_name(&failure.code).unwrap_or(Code::Internal), failure.why);
+    TrialReport { failure: reply.failure.map(decode), output: reply.output, warnings: reply.warnings }
 }
