@@ -91,7 +91,8 @@ impl ApiClient {
     /// # Errors
     /// [`ClientError`].
     pub async fn list(&self, namespace: Option<&str>) -> Result<Vec<Function>, ClientError> {
-        let request = ListRequest { namespace: namespace.unwrap_or_default().to_owned(), fresh: false };
+        let request =
+            ListRequest { namespace: namespace.unwrap_or_default().to_owned(), fresh: false, ..Default::default() };
         Ok(self.functions().list(request).await?.into_inner().functions)
     }
 

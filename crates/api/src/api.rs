@@ -20,7 +20,7 @@ use onrush_trust::{Authenticator, Fingerprint, TokenCatchUp, Vault};
 use onrush_types::Label;
 use onrush_workflows::Workflows;
 use tokio::sync::Semaphore;
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     AuditLog, BackupSource, Config,
@@ -144,6 +144,8 @@ pub struct Api {
     pub(crate) anonymous_requests: AnonymousRequests,
     pub(crate) token_catch_up: TokenCatchUp,
     pub(crate) tasks: TaskTracker,
+    /// Ends the streams that would otherwise never end.
+    pub(crate) stopping: CancellationToken,
 }
 
 impl Api {
@@ -168,6 +170,7 @@ impl Api {
             anonymous_requests: AnonymousRequests::default(),
             token_catch_up: TokenCatchUp::default(),
             tasks: TaskTracker::new(),
+            stopping: CancellationToken::new(),
             config,
             parts: Box::new(Box::new(parts)),
         });
@@ -188,6 +191,11 @@ impl Api {
     /// The URL scheme of this cluster's listeners.
     pub fn scheme(&self) -> &'static str {
         if self.parts.authority.is_some() { "https" } else { "http" }
+    }
+
+    /// Ends the watches of the node's health; call it when the listener starts to close.
+    pub fn end_watches(&self) {
+        self.stopping.cancel();
     }
 
     /// Waits until all accepted changes have an outcome; call it after the listener is closed.

@@ -7,6 +7,7 @@ mod cluster;
 mod functions;
 mod health;
 mod invocations;
+mod paging; // pages of the catalog's lists
 mod progress; // streams the steps of a deploy or a release
 mod routes;
 mod secrets;
@@ -28,7 +29,7 @@ use onrush_proto::{
     },
 };
 use onrush_types::Code;
-use tonic::service::Routes;
+use tonic::{codec::CompressionEncoding, service::Routes};
 use tonic_health::pb::{FILE_DESCRIPTOR_SET as HEALTH_DESCRIPTORS, health_server::HealthServer};
 use tonic_reflection::server::Builder;
 
@@ -44,35 +45,37 @@ const MESSAGE_OVERHEAD: usize = 1 << 20;
 /// Size of a release with the migrations of several databases.
 const MAX_RELEASE_BYTES: usize = 4 * onrush_sql::MAX_MIGRATION_BYTES;
 
-/// All gRPC services, with reflection (both versions) and health.
+/// All gRPC services, with reflection (both versions) and health. Requests may be compressed; replies never are.
 pub(crate) fn routes(api: &Arc<Api>) -> Result<Routes, ApiError> {
     let service = GrpcService(Arc::clone(api));
     let largest = api.config.max_call_body + MESSAGE_OVERHEAD;
-    let invocations = InvocationsServer::new(service.clone()).max_decoding_message_size(largest);
-    let calls = CallsServer::new(service.clone()).max_decoding_message_size(largest);
-    let workflows = WorkflowsServer::new(service.clone()).max_decoding_message_size(largest);
     let describe = || {
         Builder::configure()
             .register_encoded_file_descriptor_set(PUBLIC_DESCRIPTORS)
             .register_encoded_file_descriptor_set(HEALTH_DESCRIPTORS)
     };
     let broken = |error| ApiError::new(Code::Internal, format!("reflection cannot be built: {error}"));
-    Ok(Routes::new(FunctionsServer::new(service.clone()))
-        .add_service(AliasesServer::new(service.clone()))
-        .add_service(AppsServer::new(service.clone()).max_decoding_message_size(MAX_RELEASE_BYTES))
-        .add_service(HostsServer::new(service.clone()))
-        .add_service(RoutesServer::new(service.clone()))
-        .add_service(TokensServer::new(service.clone()))
-        .add_service(SecretsServer::new(service.clone()))
-        .add_service(StoresServer::new(service.clone()))
-        .add_service(TriggersServer::new(service.clone()))
-        .add_service(ClusterServer::new(service.clone()))
-        .add_service(invocations)
-        .add_service(calls)
-        .add_service(workflows)
-        .add_service(HealthServer::new(service))
-        .add_service(describe().build_v1().map_err(broken)?)
-        .add_service(describe().build_v1alpha().map_err(broken)?)
+    macro_rules! serve {
+        ($server:ident) => {
+            $server::new(service.clone()).accept_compressed(CompressionEncoding::Gzip)
+        };
+    }
+    Ok(Routes::new(serve!(FunctionsServer))
+        .add_service(serve!(AliasesServer))
+        .add_service(serve!(AppsServer).max_decoding_message_size(MAX_RELEASE_BYTES))
+        .add_service(serve!(HostsServer))
+        .add_service(serve!(RoutesServer))
+        .add_service(serve!(TokensServer))
+        .add_service(serve!(SecretsServer))
+        .add_service(serve!(StoresServer))
+        .add_service(serve!(TriggersServer))
+        .add_service(serve!(ClusterServer))
+        .add_service(serve!(InvocationsServer).max_decoding_message_size(largest))
+        .add_service(serve!(CallsServer).max_decoding_message_size(largest))
+        .add_service(serve!(WorkflowsServer).max_decoding_message_size(largest))
+        .add_service(serve!(HealthServer))
+        .add_service(describe().build_v1().map_err(broken)?.accept_compressed(CompressionEncoding::Gzip))
+        .add_service(describe().build_v1alpha().map_err(broken)?.accept_compressed(CompressionEncoding::Gzip))
         .prepare())
 }
 

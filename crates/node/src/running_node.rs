@@ -371,6 +371,7 @@ impl RunningNode {
 
     /// Closes the listeners for clients, and waits for accepted changes and calls.
     async fn finish_requests(&self, supervisor: &mut Supervisor, deadline: Instant) {
+        self.api.end_watches();
         // With the time of calls, not that of a stage: calls that came in here may run on other nodes.
         supervisor.stop_until(Stage::Ingress, deadline).await;
         if timeout_at(deadline, self.api.drained()).await.is_err() {

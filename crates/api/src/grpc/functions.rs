@@ -13,7 +13,7 @@ use onrush_proto::v1::{
 use onrush_types::{ReleaseNumber, Revision};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{GrpcService, progress::stream_progress};
+use super::{GrpcService, paging::PageRequest, progress::stream_progress};
 use crate::{
     ApiError, convert,
     operations::{self, AnnouncedArtifact, DEFAULT_TAIL, Step},
@@ -74,14 +74,18 @@ impl Functions for GrpcService {
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListReply>, Status> {
-        let ListRequest { namespace, fresh } = request.into_inner();
+        let ListRequest { namespace, fresh, page_size, page_token } = request.into_inner();
         let namespace = match namespace.as_str() {
             "" => None,
             namespace => Some(parse::namespace(namespace)?),
         };
         let functions = self.0.list(namespace, fresh).await?;
-        let functions = functions.iter().map(|function| convert::function_to_wire(function)).collect();
-        Ok(Response::new(ListReply { functions }))
+        let (functions, next_page_token) = PageRequest { page_size, page_token }.select(
+            &functions,
+            |function| (&function.name.namespace, &function.name.name),
+            |function| convert::function_to_wire(function),
+        )?;
+        Ok(Response::new(ListReply { functions, next_page_token }))
     }
 
     async fn describe(&self, request: Request<DescribeRequest>) -> Result<Response<Function>, Status> {

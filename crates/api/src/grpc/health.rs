@@ -3,28 +3,35 @@
 use std::{pin::Pin, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
+use onrush_types::Code;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus, health_server::Health,
 };
 
 use super::GrpcService;
+use crate::ApiError;
 
 /// How often the state is checked for watchers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The server as a whole, and its services.
-const SERVICES: [&str; 10] = [
+const SERVICES: [&str; 15] = [
     "",
+    "grpc.health.v1.Health",
     "onrush.v1.Aliases",
+    "onrush.v1.Apps",
     "onrush.v1.Calls",
     "onrush.v1.Cluster",
     "onrush.v1.Functions",
+    "onrush.v1.Hosts",
     "onrush.v1.Invocations",
     "onrush.v1.Routes",
     "onrush.v1.Secrets",
     "onrush.v1.Stores",
     "onrush.v1.Tokens",
+    "onrush.v1.Triggers",
+    "onrush.v1.Workflows",
 ];
 
 impl GrpcService {
@@ -41,7 +48,8 @@ impl GrpcService {
 impl Health for GrpcService {
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
         let name = request.into_inner().service;
-        let status = self.health(&name).ok_or_else(|| Status::not_found(format!("there is no service {name:?}")))?;
+        let unknown = || ApiError::new(Code::NotFound, format!("there is no service {name:?}"));
+        let status = self.health(&name).ok_or_else(unknown)?;
         Ok(Response::new(HealthCheckResponse { status: status.into() }))
     }
 
@@ -61,6 +69,12 @@ impl Health for GrpcService {
             last = Some(status);
             std::future::ready(change.map(|status| Ok(HealthCheckResponse { status: status.into() })))
         });
+        // An open stream would hold up the node's stop.
+        let last = [
+            Ok(HealthCheckResponse { status: ServingStatus::NotServing.into() }),
+            Err(ApiError::new(Code::Unavailable, "this node is stopping").into()),
+        ];
+        let answers = answers.take_until(self.0.stopping.clone().cancelled_owned()).chain(stream::iter(last));
         Ok(Response::new(Box::pin(answers)))
     }
 }

@@ -3,6 +3,7 @@
 use std::{pin::Pin, sync::Arc};
 
 use futures::{StreamExt as _, stream};
+use onrush_proto::fits_status;
 use tokio::sync::mpsc;
 use tonic::Status;
 
@@ -10,7 +11,7 @@ use super::functions::ReplyStream;
 use crate::{
     Api, ApiError,
     access::as_caller,
-    operations::{Progress, STEP_BUFFER, Step},
+    operations::{ERROR_STEP, Progress, STEP_BUFFER, Step},
 };
 
 struct RunningChange<E> {
@@ -42,6 +43,13 @@ async fn next_events<E>(state: Option<RunningChange<E>>) -> Option<(Vec<Result<E
         Some(step) = change.steps.recv() => return Some((vec![Ok((change.step_event)(step))], Some(change))),
         end = &mut change.outcome => end,
     };
-    let remaining = std::iter::from_fn(|| change.steps.try_recv().ok());
-    Some((remaining.map(change.step_event).map(Ok).chain([end.map_err(Into::into)]).collect(), None))
+    let mut remaining: Vec<_> = std::iter::from_fn(|| change.steps.try_recv().ok()).collect();
+    // The status has only a part of a long message.
+    if let Err(error) = &end
+        && !fits_status(&error.message)
+    {
+        let step = |line: &str| Step { function: String::new(), step: ERROR_STEP, detail: line.to_owned() };
+        remaining.extend(error.message.lines().map(step));
+    }
+    Some((remaining.into_iter().map(change.step_event).map(Ok).chain([end.map_err(Into::into)]).collect(), None))
 }

@@ -6,7 +6,7 @@ use onrush_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::GrpcService;
+use super::{GrpcService, paging::PageRequest};
 use crate::{convert, parse};
 
 #[async_trait::async_trait]
@@ -17,15 +17,18 @@ impl Routes for GrpcService {
     }
 
     async fn list(&self, request: Request<ListRoutesRequest>) -> Result<Response<ListRoutesReply>, Status> {
-        let ListRoutesRequest { namespace, fresh } = request.into_inner();
+        let ListRoutesRequest { namespace, fresh, page_size, page_token } = request.into_inner();
         let namespace = match namespace.as_str() {
             "" => None,
             namespace => Some(parse::namespace(namespace)?),
         };
         let routes = self.0.routes(namespace, fresh).await?;
-        Ok(Response::new(ListRoutesReply {
-            routes: routes.iter().map(|route| convert::route_to_wire(route)).collect(),
-        }))
+        let (routes, next_page_token) = PageRequest { page_size, page_token }.select(
+            &routes,
+            |route| (&route.name.namespace, &route.name.name),
+            |route| convert::route_to_wire(route),
+        )?;
+        Ok(Response::new(ListRoutesReply { routes, next_page_token }))
     }
 
     async fn describe(&self, request: Request<DescribeRouteRequest>) -> Result<Response<Route>, Status> {

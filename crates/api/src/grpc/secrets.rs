@@ -6,7 +6,7 @@ use onrush_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::GrpcService;
+use super::{GrpcService, paging::PageRequest};
 use crate::{convert, parse};
 
 #[async_trait::async_trait]
@@ -17,10 +17,15 @@ impl Secrets for GrpcService {
     }
 
     async fn list(&self, request: Request<ListSecretsRequest>) -> Result<Response<ListSecretsReply>, Status> {
-        let ListSecretsRequest { namespace, fresh } = request.into_inner();
+        let ListSecretsRequest { namespace, fresh, page_size, page_token } = request.into_inner();
         let namespace = (!namespace.is_empty()).then(|| parse::namespace(&namespace)).transpose()?;
-        let secrets = self.0.secrets(namespace, fresh).await?.iter().map(convert::secret_to_wire).collect();
-        Ok(Response::new(ListSecretsReply { secrets }))
+        let secrets = self.0.secrets(namespace, fresh).await?;
+        let (secrets, next_page_token) = PageRequest { page_size, page_token }.select(
+            &secrets,
+            |secret| (&secret.record.name.namespace, &secret.record.name.name),
+            convert::secret_to_wire,
+        )?;
+        Ok(Response::new(ListSecretsReply { secrets, next_page_token }))
     }
 
     async fn remove(&self, request: Request<RemoveSecretRequest>) -> Result<Response<RemoveSecretReply>, Status> {

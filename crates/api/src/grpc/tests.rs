@@ -12,7 +12,10 @@ use onrush_proto::{
     },
 };
 use onrush_types::{Code, NodeId};
-use tonic::transport::{Channel, Endpoint};
+use tonic::{
+    codec::CompressionEncoding,
+    transport::{Channel, Endpoint},
+};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tonic_reflection::pb::{v1, v1alpha};
 
@@ -275,7 +278,7 @@ async fn health_follows_readiness() {
     let bench = bench();
     let mut health = HealthClient::new(connect(&bench).await);
     let ask = |service: &str| HealthCheckRequest { service: service.to_owned() };
-    for service in SERVICES.into_iter().filter(|service| service.starts_with("onrush.")).chain([""]) {
+    for service in SERVICES.into_iter().chain([""]) {
         assert_eq!(health.check(ask(service)).await.unwrap().into_inner().status, 1, "{service}");
     }
     bench.ready.store(false, Ordering::SeqCst);
@@ -285,17 +288,75 @@ async fn health_follows_readiness() {
     assert_eq!(watch.message().await.unwrap().unwrap().status, 2);
 }
 
-const SERVICES: [&str; 10] = [
+#[tokio::test]
+async fn a_watch_of_the_health_ends_when_the_node_stops() {
+    let bench = bench();
+    let mut health = HealthClient::new(connect(&bench).await);
+    let mut watch = health.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
+    assert_eq!(watch.message().await.unwrap().unwrap().status, 1);
+    bench.api.end_watches();
+    assert_eq!(watch.message().await.unwrap().unwrap().status, 2);
+    assert_eq!(watch.message().await.unwrap_err().code(), tonic::Code::Unavailable);
+}
+
+#[tokio::test]
+async fn compressed_requests_list_functions_in_pages_that_fit_into_a_message() {
+    let bench = bench();
+    let mut spec = onrush_types::FunctionSpec::new(onrush_types::RuntimeKind::Wasm, bench.artifacts.add(b"code"));
+    spec.environment.extend((0..15).map(|number| (format!("V{number}"), "x".repeat(4_000))));
+    let names: Vec<_> = (0..80).map(|number| format!("f{number:02}")).collect();
+    for name in &names {
+        let name = crate::parse::function_name("shop", name).unwrap();
+        crate::testing::commit(
+            &bench,
+            onrush_catalog::Command::PutFunction { name, spec: spec.clone(), expected: None },
+        )
+        .await;
+    }
+    let mut functions = FunctionsClient::new(connect(&bench).await).send_compressed(CompressionEncoding::Gzip);
+
+    for (page_size, expected_pages) in [(40, 2), (30, 3), (1_000, 2)] {
+        let mut request = ListRequest { page_size, ..ListRequest::default() };
+        let mut pages = Vec::new();
+        while pages.is_empty() || !request.page_token.is_empty() {
+            let page = functions.list(request.clone()).await.unwrap().into_inner();
+            request.page_token = page.next_page_token;
+            pages.push(page.functions.into_iter().map(|function| function.name).collect::<Vec<_>>());
+        }
+        assert_eq!((pages.len(), &pages.concat()), (expected_pages, &names));
+    }
+    let mut functions = functions.max_decoding_message_size(8 << 20);
+    assert_eq!(functions.list(ListRequest::default()).await.unwrap().into_inner().functions.len(), 80);
+    let invalid = ListRequest { page_token: "x".to_owned(), ..ListRequest::default() };
+    assert_eq!(functions.list(invalid).await.unwrap_err().code(), tonic::Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn a_stream_has_all_lines_of_an_error_that_is_too_long_for_its_status() {
+    let bench = bench();
+    let message = "a long line of the program\n".repeat(1_000);
+    let error = crate::ApiError::bad_request(message);
+    let events = super::progress::stream_progress(&bench.api, |step| step.detail, |_, _| async { Err(error) });
+    let events: Vec<_> = futures::StreamExt::collect(events).await;
+    assert_eq!(events.iter().flatten().count(), 1_000);
+    assert_eq!(events.last().unwrap().as_ref().unwrap_err().code(), tonic::Code::InvalidArgument);
+}
+
+const SERVICES: [&str; 14] = [
     "grpc.health.v1.Health",
     "onrush.v1.Aliases",
+    "onrush.v1.Apps",
     "onrush.v1.Calls",
     "onrush.v1.Cluster",
     "onrush.v1.Functions",
+    "onrush.v1.Hosts",
     "onrush.v1.Invocations",
     "onrush.v1.Routes",
     "onrush.v1.Secrets",
     "onrush.v1.Stores",
     "onrush.v1.Tokens",
+    "onrush.v1.Triggers",
+    "onrush.v1.Workflows",
 ];
 
 #[tokio::test]

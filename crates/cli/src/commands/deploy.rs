@@ -17,7 +17,7 @@ mod worker_secrets; // secrets that a Worker reads, and does not list
 use std::path::{Path, PathBuf};
 
 use onrush_api::{
-    operations::{BEFORE_RELEASE_STEP, WARNING_STEP},
+    operations::{BEFORE_RELEASE_STEP, ERROR_STEP, WARNING_STEP},
     spec_to_wire,
     views::{DeployedView, NotReadyView, RouteSetView},
 };
@@ -305,7 +305,7 @@ fn show_step(progress: &ProgressReporter, subject: impl std::fmt::Display, step:
     if step == WARNING_STEP {
         return progress.warn(format_args!("{subject}: {detail}"));
     }
-    if step == BEFORE_RELEASE_STEP {
+    if step == BEFORE_RELEASE_STEP || step == ERROR_STEP {
         return progress.print(format_args!("{subject}: {step}: {detail}"));
     }
     let detail = if detail.is_empty() { String::new() } else { format!(" ({detail})") };

@@ -100,7 +100,7 @@ pub(super) async fn run(context: &CommandContext, args: &DownArgs) -> Result<(),
 }
 
 async fn count_routes(client: &ApiClient, namespace: &Label) -> Result<usize, CliError> {
-    let request = ListRoutesRequest { namespace: namespace.to_string(), fresh: false };
+    let request = ListRoutesRequest { namespace: namespace.to_string(), fresh: false, ..Default::default() };
     Ok(client.routes().list(request).await?.into_inner().routes.len())
 }
 
@@ -156,7 +156,7 @@ async fn discard_calls(client: &ApiClient, namespace: &Label) -> Result<(), CliE
 }
 
 async fn remove_secrets(client: &ApiClient, namespace: &Label) -> Result<usize, CliError> {
-    let request = ListSecretsRequest { namespace: namespace.to_string(), fresh: true };
+    let request = ListSecretsRequest { namespace: namespace.to_string(), fresh: true, ..Default::default() };
     let secrets = client.secrets().list(request).await?.into_inner().secrets;
     for secret in &secrets {
         let request = RemoveSecretRequest {

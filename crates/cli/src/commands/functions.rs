@@ -16,7 +16,7 @@ use crate::{
 pub(super) async fn list(context: &CommandContext, fresh: bool) -> Result<(), CliError> {
     let client = context.connect().await?;
     let namespace = context.namespace.clone().unwrap_or_default();
-    let request = ListRequest { namespace, fresh };
+    let request = ListRequest { namespace, fresh, ..Default::default() };
     let functions = client.functions().list(request).await?.into_inner().functions;
     let functions: Vec<FunctionView> = functions.into_iter().map(Into::into).collect();
     match context.format {

@@ -29,7 +29,7 @@ pub(super) async fn add_suggestion(
     let namespace = if is_confined { function.namespace.to_string() } else { String::new() };
 
     // Without an answer, or without the permission to list functions, the error is shown as it is.
-    let request = ListRequest { namespace, fresh: false };
+    let request = ListRequest { namespace, fresh: false, ..Default::default() };
     let Ok(Ok(known)) = timeout(LIST_TIMEOUT, list_functions(context, request)).await else { return error };
     match find_similar_function(&function, &known) {
         Some(similar) => CliError::new(Code::NotFound, format!("{message}. Did you mean {}?", gateway_name(similar))),
@@ -41,7 +41,7 @@ pub(super) async fn add_suggestion(
 /// cannot tell.
 pub(super) async fn describe_if_missing(context: &CommandContext, function: &FunctionName) -> Option<String> {
     // With the namespace, a token that may not read it gets an error instead of an incomplete list.
-    let request = ListRequest { namespace: function.namespace.to_string(), fresh: true };
+    let request = ListRequest { namespace: function.namespace.to_string(), fresh: true, ..Default::default() };
     let known = timeout(LIST_TIMEOUT, list_functions(context, request)).await.ok()?.ok()?;
     if known.contains(function) {
         return None;

@@ -47,7 +47,7 @@ impl<'a> NamespaceUsers<'a> {
 
     /// The namespace's secrets, with the functions that use them.
     pub(super) async fn list_secrets(&self) -> Result<Vec<Secret>, CliError> {
-        let request = ListSecretsRequest { namespace: self.namespace.to_string(), fresh: true };
+        let request = ListSecretsRequest { namespace: self.namespace.to_string(), fresh: true, ..Default::default() };
         Ok(empty_if_forbidden(self.client.secrets().list(request).await)?.secrets)
     }
 }

@@ -157,7 +157,7 @@ pub(super) fn describe_change(set: &RouteSetView) -> String {
 /// Reports routes of the cluster that point to functions of the manifest, but are not in it. They are not removed,
 /// because they may have been set by hand.
 pub(super) async fn report_unlisted_routes(client: &ApiClient, namespace: &Label, manifest: &Manifest) {
-    let request = ListRoutesRequest { namespace: namespace.to_string(), fresh: false };
+    let request = ListRoutesRequest { namespace: namespace.to_string(), fresh: false, ..Default::default() };
     // This is only a hint, so an error must not make the deploy fail.
     let Ok(reply) = client.routes().list(request).await else { return };
     let routes = reply.into_inner().routes.into_iter().map(RouteView::from);
@@ -181,7 +181,8 @@ fn unlisted_routes(routes: impl Iterator<Item = RouteView>, manifest: &Manifest)
 
 async fn list(context: &CommandContext, fresh: bool) -> Result<(), CliError> {
     let client = context.connect().await?;
-    let request = ListRoutesRequest { namespace: context.namespace.clone().unwrap_or_default(), fresh };
+    let request =
+        ListRoutesRequest { namespace: context.namespace.clone().unwrap_or_default(), fresh, ..Default::default() };
     let routes = client.routes().list(request).await?.into_inner().routes;
     let routes: Vec<RouteView> = routes.into_iter().map(Into::into).collect();
     match context.format {

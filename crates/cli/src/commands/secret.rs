@@ -150,7 +150,8 @@ fn find_oddities(value: &str) -> Vec<&'static str> {
 }
 
 async fn list(context: &CommandContext, fresh: bool) -> Result<(), CliError> {
-    let request = ListSecretsRequest { namespace: context.namespace.clone().unwrap_or_default(), fresh };
+    let request =
+        ListSecretsRequest { namespace: context.namespace.clone().unwrap_or_default(), fresh, ..Default::default() };
     let secrets = context.connect().await?.secrets().list(request).await?.into_inner().secrets;
     let secrets: Vec<SecretView> = secrets.into_iter().map(Into::into).collect();
     match context.format {

@@ -68,7 +68,7 @@ impl Baseline {
 
 /// Also makes the node catch up, because the list of applications has no option `fresh`.
 async fn list_functions(context: &CommandContext, namespace: &Label) -> Result<Option<Vec<Function>>, CliError> {
-    let request = ListRequest { namespace: namespace.to_string(), fresh: true };
+    let request = ListRequest { namespace: namespace.to_string(), fresh: true, ..Default::default() };
     match context.connect().await?.functions().list(request).await {
         Err(status) if status.code() == tonic::Code::PermissionDenied => Ok(None),
         reply => Ok(Some(reply?.into_inner().functions)),

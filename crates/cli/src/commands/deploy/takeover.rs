@@ -25,7 +25,7 @@ pub(super) async fn refuse_takeover(
     }
 
     let users = NamespaceUsers::read(client, namespace, manifest).await?;
-    let request = ListRoutesRequest { namespace: namespace.to_string(), fresh: false };
+    let request = ListRoutesRequest { namespace: namespace.to_string(), fresh: false, ..Default::default() };
     let routes = empty_if_forbidden(client.routes().list(request).await)?.routes;
     let describe_problem = |function: &str| match users.owner_of(function) {
         // The cluster decides between two applications.

@@ -99,7 +99,10 @@ impl DevDatabases {
         let options = ClientOptions::new(node.api().to_string());
         let mut secrets = ApiClient::connect(&options).await?.secrets();
         let namespace = secret.namespace.to_string();
-        let known = secrets.list(ListSecretsRequest { namespace: namespace.clone(), fresh: true }).await?.into_inner();
+        let known = secrets
+            .list(ListSecretsRequest { namespace: namespace.clone(), fresh: true, ..Default::default() })
+            .await?
+            .into_inner();
         if known.secrets.iter().any(|known| known.name == secret.name.as_str()) {
             if LocalPostgres::has_data(&self.folder) {
                 // The server may have ended.

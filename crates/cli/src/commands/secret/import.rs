@@ -65,7 +65,7 @@ pub(super) async fn run(context: &CommandContext, args: &SecretImportArgs) -> Re
 
 /// The namespace's secrets that the import does not replace. Without the permission to list them, the cluster counts.
 async fn count_others(client: &ApiClient, namespace: &Label, imported: &BTreeMap<SecretName, SecretValue>) -> usize {
-    let request = ListSecretsRequest { namespace: namespace.to_string(), fresh: false };
+    let request = ListSecretsRequest { namespace: namespace.to_string(), fresh: false, ..Default::default() };
     let existing = client.secrets().list(request).await.map(|reply| reply.into_inner().secrets).unwrap_or_default();
     let names: BTreeSet<_> = imported.keys().map(|name| name.name.as_str()).collect();
     existing.iter().filter(|secret| !names.contains(secret.name.as_str())).count()
