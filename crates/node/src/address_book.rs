@@ -33,4 +33,11 @@ impl FindPeer for AddressBook {
         }
         self.catalog.get()?.borrow().nodes.get(&node).map(|record| record.peer.clone())
     }
+
+    fn find_name(&self, node: NodeId) -> Option<String> {
+        if let Some(info) = self.view.borrow().get(node) {
+            return Some(info.name.to_string());
+        }
+        self.catalog.get()?.borrow().nodes.get(&node).map(|record| record.name.to_string())
+    }
 }

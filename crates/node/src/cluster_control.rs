@@ -131,7 +131,8 @@ impl ClusterControl {
         });
         for (id, reply) in join_all(replies).await {
             let lines = reply.unwrap_or_else(|_| {
-                let why = format!("node {id} did not answer within {LOG_TIMEOUT:?}; its lines are missing");
+                let node = self.peers.name_of(id);
+                let why = format!("node {node} did not answer within {LOG_TIMEOUT:?}; its lines are missing");
                 Err(CodedError { code: Code::DeadlineExceeded, why })
             });
             // An error becomes a line, so that readers get the other nodes' lines and learn whose are missing.

@@ -244,7 +244,7 @@ impl ArtifactClient {
     }
 
     fn convert_error(&self, node: NodeId, digest: Digest, status: &Status) -> ArtifactError {
-        let why = format!("node {node}: {}", status.message());
+        let why = format!("node {}: {}", self.peers.name_of(node), status.message());
         if status.code() == tonic::Code::FailedPrecondition {
             // Another node listens at this address now. The next attempt looks it up again.
             self.peers.forget(node);
@@ -270,10 +270,10 @@ impl ArtifactClient {
             | Code::FunctionFailed => ArtifactError::Unavailable(why),
         }
     }
-}
 
-fn timeout_error(node: NodeId, limit: Duration) -> ArtifactError {
-    ArtifactError::Unavailable(format!("node {node} did not answer within {limit:?}"))
+    fn timeout_error(&self, node: NodeId, limit: Duration) -> ArtifactError {
+        ArtifactError::Unavailable(format!("node {} did not answer within {limit:?}", self.peers.name_of(node)))
+    }
 }
 
 #[async_trait]
@@ -283,7 +283,7 @@ impl ArtifactPeers for ArtifactClient {
         let mut client = self.connect(node)?;
         let mut request = Request::new(self.encode_digest(digest));
         request.set_timeout(limit);
-        let response = timeout(limit, client.size(request)).await.map_err(|_| timeout_error(node, limit))?;
+        let response = timeout(limit, client.size(request)).await.map_err(|_| self.timeout_error(node, limit))?;
         Ok(response.map_err(|status| self.convert_error(node, digest, &status))?.into_inner().size)
     }
 
@@ -300,7 +300,7 @@ impl ArtifactPeers for ArtifactClient {
         if let Some(why) = read_error {
             return Err(ArtifactError::Internal(format!("this node's copy cannot be read: {why}")));
         }
-        let response = response.map_err(|_| timeout_error(node, limit))?;
+        let response = response.map_err(|_| self.timeout_error(node, limit))?;
         response.map(drop).map_err(|status| self.convert_error(node, artifact.digest, &status))
     }
 
@@ -312,7 +312,7 @@ impl ArtifactPeers for ArtifactClient {
             let artifact = decode_head(chunks.message().await?)?;
             Ok((artifact, chunks))
         };
-        let opened = timeout(limit, open).await.map_err(|_| timeout_error(node, limit))?;
+        let opened = timeout(limit, open).await.map_err(|_| self.timeout_error(node, limit))?;
         let (artifact, chunks) = opened.map_err(|status: Status| self.convert_error(node, digest, &status))?;
         Ok((artifact, decode_chunks(chunks, self.timeouts.idle)))
     }
@@ -322,12 +322,13 @@ impl ArtifactPeers for ArtifactClient {
         let mut client = self.connect(node)?;
         let Range { start, end } = range;
         let request = ArtifactRange { artifact: Some(artifact.into()), is_object: self.is_for_objects, start, end };
-        let chunks = match timeout(limit, client.pull_range(request)).await.map_err(|_| timeout_error(node, limit))? {
-            Ok(response) => decode_chunks(response.into_inner(), self.timeouts.idle),
-            Err(status) => return Err(self.convert_error(node, artifact.digest, &status)),
-        };
+        let chunks =
+            match timeout(limit, client.pull_range(request)).await.map_err(|_| self.timeout_error(node, limit))? {
+                Ok(response) => decode_chunks(response.into_inner(), self.timeouts.idle),
+                Err(status) => return Err(self.convert_error(node, artifact.digest, &status)),
+            };
         let bytes = collect_exactly(chunks, end.saturating_sub(start)).await;
-        bytes.map_err(|error| ArtifactError::Unavailable(format!("node {node}: {error}")))
+        bytes.map_err(|error| ArtifactError::Unavailable(format!("node {}: {error}", self.peers.name_of(node))))
     }
 
     async fn inventory_of(&self, node: NodeId, request: InventoryRequest) -> Result<Inventory, ArtifactError> {
@@ -339,7 +340,7 @@ impl ArtifactPeers for ArtifactClient {
         let request = ArtifactInventoryRequest { blobs, are_objects: self.is_for_objects, pull_missing };
 
         let mut client = self.connect(node)?;
-        let response = timeout(limit, client.inventory(request)).await.map_err(|_| timeout_error(node, limit))?;
+        let response = timeout(limit, client.inventory(request)).await.map_err(|_| self.timeout_error(node, limit))?;
         let ArtifactInventory { is_stored, is_drained, is_stopping } = match response {
             Ok(response) => response.into_inner(),
             Err(status) => return Err(self.convert_error(node, Digest([0; 32]), &status)),

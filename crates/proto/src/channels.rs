@@ -136,11 +136,13 @@ impl ChannelClient {
 impl ChannelPeers for ChannelClient {
     async fn append(&self, owner: NodeId, channel: &ChannelName, event: Event) -> Result<EventId, CodedError> {
         let connections = self.connections_with_capacity();
-        let mut client = ChannelOwnerClient::new(connections.channel(owner).map_err(|status| unsent(owner, &status))?);
+        let mut client = ChannelOwnerClient::new(
+            connections.channel(owner).map_err(|status| unsent(&connections.name_of(owner), &status))?,
+        );
         let event = Some(encode_event(event, Duration::ZERO));
         match client.append(wire::ChannelAppendRequest { channel: Some(encode_name(channel)), event }).await {
             Ok(id) => Ok(decode_id(id.into_inner())),
-            Err(status) => Err(append_error(owner, &status)),
+            Err(status) => Err(append_error(&connections.name_of(owner), &status)),
         }
     }
 
@@ -151,13 +153,16 @@ impl ChannelPeers for ChannelClient {
         after: Option<EventId>,
     ) -> Result<BatchStream, CodedError> {
         let connections = self.connections_with_capacity();
-        let mut client = ChannelOwnerClient::new(connections.channel(owner).map_err(|status| unsent(owner, &status))?);
+        let mut client = ChannelOwnerClient::new(
+            connections.channel(owner).map_err(|status| unsent(&connections.name_of(owner), &status))?,
+        );
         let request = wire::ChannelFollowRequest {
             channel: Some(encode_name(channel)),
             after: after.map(encode_id),
             joining_node: Some(self.me.0),
         };
-        let batches = client.follow(request).await.map_err(|status| unsent(owner, &status))?.into_inner();
+        let batches =
+            client.follow(request).await.map_err(|status| unsent(&connections.name_of(owner), &status))?.into_inner();
         let batches = stream::unfold((batches, connections), |(mut batches, connections)| async move {
             let mut batch = batches.message().await.ok()??;
             while batch.is_continued {
@@ -171,12 +176,12 @@ impl ChannelPeers for ChannelClient {
     }
 }
 
-fn unsent(owner: NodeId, status: &Status) -> CodedError {
+fn unsent(owner: &str, status: &Status) -> CodedError {
     let why = format!("the channel's owner, node {owner}, is not available: {}", status.message());
     CodedError { code: Code::Unavailable, why }
 }
 
-fn append_error(owner: NodeId, status: &Status) -> CodedError {
+fn append_error(owner: &str, status: &Status) -> CodedError {
     if onrush_wire_error::has_code(status) {
         return CodedError { code: status_code(status), why: status.message().to_owned() };
     }

@@ -230,8 +230,17 @@ impl ControlClient {
         Self { peers }
     }
 
+    /// See [`PeerChannels::name_of`].
+    pub fn name_of(&self, node: NodeId) -> String {
+        self.peers.name_of(node)
+    }
+
+    fn convert_error(&self, node: NodeId, status: &Status) -> CodedError {
+        control_error(&self.name_of(node), status)
+    }
+
     fn client(&self, node: NodeId) -> Result<NodeControlClient<crate::peers::PeerChannel>, CodedError> {
-        self.peers.channel(node).map(NodeControlClient::new).map_err(|status| control_error(node, &status))
+        self.peers.channel(node).map(NodeControlClient::new).map_err(|status| self.convert_error(node, &status))
     }
 
     /// See [`LocalNode::set_draining`].
@@ -242,7 +251,7 @@ impl ControlClient {
         let mut request = Request::new(wire::SetDrainingRequest { draining });
         request.set_timeout(Duration::from_secs(5));
         let answer = self.client(node)?.set_draining(request).await;
-        answer.map(drop).map_err(|status| control_error(node, &status))
+        answer.map(drop).map_err(|status| self.convert_error(node, &status))
     }
 
     /// See [`LocalNode::await_revision`].
@@ -259,7 +268,7 @@ impl ControlClient {
         let mut request = Request::new(wire::AwaitRevisionRequest { revision: revision.0, timeout_ms });
         request.set_timeout(timeout + RESPONSE_GRACE);
         let answer = self.client(node)?.await_revision(request).await;
-        answer.map(|reply| Revision(reply.into_inner().revision)).map_err(|status| control_error(node, &status))
+        answer.map(|reply| Revision(reply.into_inner().revision)).map_err(|status| self.convert_error(node, &status))
     }
 
     /// See [`LocalNode::await_ready`].
@@ -287,7 +296,7 @@ impl ControlClient {
     pub async fn append_audit(&self, node: NodeId, text: String, timeout: Duration) -> Result<(), CodedError> {
         let mut request = Request::new(wire::AuditLine { text });
         request.set_timeout(timeout);
-        self.client(node)?.append_audit(request).await.map(drop).map_err(|status| control_error(node, &status))
+        self.client(node)?.append_audit(request).await.map(drop).map_err(|status| self.convert_error(node, &status))
     }
 
     /// See [`LocalNode::report`].
@@ -298,7 +307,7 @@ impl ControlClient {
         let mut request = Request::new(wire::ReportRequest {});
         request.set_timeout(timeout);
         let answer = self.client(node)?.report(request).await;
-        answer.map(|reply| decode_report(reply.into_inner())).map_err(|status| control_error(node, &status))
+        answer.map(|reply| decode_report(reply.into_inner())).map_err(|status| self.convert_error(node, &status))
     }
 
     /// See [`LocalNode::report_day`]. None if the node does not answer.
@@ -320,7 +329,7 @@ impl ControlClient {
     pub async fn inspect(&self, node: NodeId, timeout: Duration) -> Result<MemberReport, CodedError> {
         let mut request = Request::new(wire::ReportRequest {});
         request.set_timeout(timeout);
-        let reply = self.client(node)?.inspect(request).await.map_err(|status| control_error(node, &status))?;
+        let reply = self.client(node)?.inspect(request).await.map_err(|status| self.convert_error(node, &status))?;
         Ok(decode_member_report(reply.into_inner()))
     }
 
@@ -331,7 +340,7 @@ impl ControlClient {
     pub async fn keys(&self, node: NodeId) -> Result<Vec<[u8; 32]>, CodedError> {
         let mut request = Request::new(wire::KeysRequest {});
         request.set_timeout(Duration::from_secs(3));
-        let answer = self.client(node)?.keys(request).await.map_err(|status| control_error(node, &status))?;
+        let answer = self.client(node)?.keys(request).await.map_err(|status| self.convert_error(node, &status))?;
         Ok(answer.into_inner().keys.iter().filter_map(|key| key.as_ref().try_into().ok()).collect())
     }
 
@@ -342,7 +351,7 @@ impl ControlClient {
     pub async fn certify(&self, node: NodeId, public_key: Vec<u8>) -> Result<IssuedCertificate, CodedError> {
         let mut request = Request::new(wire::CertifyRequest { public_key: public_key.into() });
         request.set_timeout(Duration::from_secs(3));
-        let answer = self.client(node)?.certify(request).await.map_err(|status| control_error(node, &status))?;
+        let answer = self.client(node)?.certify(request).await.map_err(|status| self.convert_error(node, &status))?;
         let wire::CertifyReply { certificate, authority_key } = answer.into_inner();
         let authority_key = Some(authority_key).filter(|key| !key.is_empty());
         Ok(IssuedCertificate { certificate: certificate.into(), authority_key })
@@ -361,9 +370,10 @@ impl ControlClient {
             grep: query.grep.clone(),
             invocation: query.invocation.map(|id| Bytes::copy_from_slice(id.0.as_bytes())).unwrap_or_default(),
         };
-        let answer = self.client(node)?.logs(request).await.map_err(|status| control_error(node, &status))?;
+        let answer = self.client(node)?.logs(request).await.map_err(|status| self.convert_error(node, &status))?;
+        let name = self.name_of(node);
         let lines = answer.into_inner().map(move |line| {
-            let line = line.map_err(|status| control_error(node, &status))?;
+            let line = line.map_err(|status| control_error(&name, &status))?;
             decode_line(line).map_err(|error| CodedError { code: onrush_types::Code::Internal, why: error.to_string() })
         });
         Ok(Box::pin(lines))
@@ -376,16 +386,17 @@ impl ControlClient {
     pub async fn audit(&self, node: NodeId, query: AuditQuery) -> Result<AuditStream, CodedError> {
         let AuditQuery { tail, since_ms, follow } = query;
         let request = wire::AuditRequest { tail, since_ms, follow };
-        let answer = self.client(node)?.audit(request).await.map_err(|status| control_error(node, &status))?;
+        let answer = self.client(node)?.audit(request).await.map_err(|status| self.convert_error(node, &status))?;
+        let name = self.name_of(node);
         let text = move |line: Result<wire::AuditLine, Status>| match line {
             Ok(line) => Ok(line.text),
-            Err(status) => Err(control_error(node, &status)),
+            Err(status) => Err(control_error(&name, &status)),
         };
         Ok(Box::pin(answer.into_inner().map(text)))
     }
 }
 
-fn control_error(node: NodeId, status: &Status) -> CodedError {
+fn control_error(node: &str, status: &Status) -> CodedError {
     CodedError { code: status_code(status), why: format!("node {node}: {}", status.message()) }
 }
 

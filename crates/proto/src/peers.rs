@@ -41,6 +41,11 @@ pub struct AuthenticatedPeer(pub NodeId);
 pub trait FindPeer: Send + Sync {
     /// The node's `host:port`; `None` if it is unknown.
     fn find(&self, node: NodeId) -> Option<String>;
+
+    /// The node's name; `None` if it is unknown.
+    fn find_name(&self, _node: NodeId) -> Option<String> {
+        None
+    }
 }
 
 impl<F: Fn(NodeId) -> Option<String> + Send + Sync> FindPeer for F {
@@ -126,6 +131,11 @@ impl PeerChannels {
         channels.retain(|known, _| self.inner.find.find(*known).is_some());
         channels.insert(node, (address, channel.clone()));
         Ok(channel)
+    }
+
+    /// What messages call a node: its name, or its id if the name is unknown.
+    pub fn name_of(&self, node: NodeId) -> String {
+        self.inner.find.find_name(node).unwrap_or_else(|| node.to_string())
     }
 
     /// Drops a node's channel, so that the next request looks up the address again.

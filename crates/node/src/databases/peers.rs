@@ -92,6 +92,7 @@ impl PoolPeers for RemotePools {
             Ok(Ok(reply)) => decode_reply(reply.into_inner()),
             Ok(Err(status)) if has_no_pools(&status) || never_connected(&status) => Attempt::Declined,
             _ => {
+                let node = self.0.name_of(node);
                 let message =
                     format!("node {node}, which had the connection, was lost; the request may have been committed");
                 Attempt::Finished(Err(SqlError::new(Code::OutcomeUnknown, message)))

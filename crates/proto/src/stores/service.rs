@@ -86,7 +86,9 @@ impl StoresClient {
     /// # Errors
     /// [`StoreError`]; `unavailable` if the node cannot be reached, `outcome_unknown` if the connection breaks later.
     pub async fn execute(&self, node: NodeId, request: &StoreRequest) -> Result<StoreReply, StoreError> {
-        let error = |code, status: &Status| StoreError::new(code, format!("node {node}: {}", status.message()));
+        let error = |code, status: &Status| {
+            StoreError::new(code, format!("node {}: {}", self.peers.name_of(node), status.message()))
+        };
         let failed = |status: Status| error(failure_code(&status), &status);
         let channel = self.peers.channel(node).map_err(|status| error(Code::Unavailable, &status))?;
         let client = GrpcClient::new(channel)

@@ -45,6 +45,10 @@ impl RemoteNode {
         Self { node, peers, client: Mutex::default(), multiplexer: Multiplexer::default() }
     }
 
+    fn name(&self) -> String {
+        self.peers.name_of(self.node)
+    }
+
     fn client(&self) -> Result<Client, InvokeError> {
         let now = Instant::now();
         let mut cached = self.client.lock();
@@ -72,7 +76,7 @@ impl RemoteNode {
     /// Converts a transport error. Only a failed connect proves that the call did not run; after any other error it
     /// may have run.
     fn convert_error(&self, status: &Status, deadline: Deadline) -> InvokeError {
-        let node = self.node;
+        let node = self.name();
         if never_connected(status) {
             self.client.lock().take();
             return InvokeError::refused(Code::Unavailable, format!("node {node} cannot be reached"));
@@ -87,7 +91,7 @@ impl RemoteNode {
     }
 
     fn deadline_error(&self) -> InvokeError {
-        let message = format!("the function took longer than its timeout on node {}", self.node);
+        let message = format!("the function took longer than its timeout on node {}", self.name());
         InvokeError::deadline(Reached::MaybeRan, message)
     }
 
@@ -135,7 +139,7 @@ impl RemoteNode {
                 return Err(decode_error(error));
             }
             Some(pb::reply_frame::Part::Data(_) | pb::reply_frame::Part::Trailers(_)) | None => {
-                let why = format!("node {} answered without a head", self.node);
+                let why = format!("node {} answered without a head", self.name());
                 return Err(InvokeError::interrupted(Code::OutcomeUnknown, why));
             }
         };
@@ -186,7 +190,7 @@ impl LoadProbe for RemoteNode {
                 return self.convert_error(&status, Deadline::after(Duration::MAX));
             }
             // This is not a call, so no function can have run.
-            InvokeError::refused(Code::Internal, format!("node {} did not report its load: {status}", self.node))
+            InvokeError::refused(Code::Internal, format!("node {} did not report its load: {status}", self.name()))
         };
         response.map(|response| decode_load(response.into_inner())).map_err(convert_error)
     }
