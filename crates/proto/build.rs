@@ -30,6 +30,7 @@ const INTERNAL: &[&str] = &[
     "onrush/internal/v1/stores.proto",
     "onrush/internal/v1/waiting_rooms.proto",
     "onrush/internal/v1/channels.proto",
+    "onrush/internal/v1/gossip.proto",
     "onrush/internal/v1/purges.proto",
     "onrush/internal/v1/sql.proto",
     "onrush/internal/v1/commands.proto",

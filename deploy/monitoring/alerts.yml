@@ -96,7 +96,7 @@ groups:
           summary: "Dead members of the cluster: {{ $value }}."
           description: >-
             `onrush node list` names them. Start a dead node, or remove it for good with `onrush node remove`. If it
-            runs, its gossip (UDP) does not arrive.
+            runs, its gossip does not arrive.
 
       - alert: OnrushNodeBehind
         expr: max by (job) (onrush_node_applied_index) - on (job) group_right () onrush_node_applied_index > 1000

@@ -68,7 +68,7 @@ tests:
               summary: "Dead members of the cluster: 1."
               description: >-
                 `onrush node list` names them. Start a dead node, or remove it for good with `onrush node remove`. If
-                it runs, its gossip (UDP) does not arrive.
+                it runs, its gossip does not arrive.
       - alertname: OnrushNodeBehind
         eval_time: 10m
         exp_alerts:

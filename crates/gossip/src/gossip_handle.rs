@@ -22,10 +22,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, info, warn};
 
 use crate::{
-    Config, GossipError, NodeMetadata,
+    Config, GossipError, GossipPeers, NodeMetadata,
     membership_view::{DeadNodes, Incarnation, LocalNode, MembershipView, build_view},
     node_metadata::{encode_metadata, gossip_name},
+    own_pause::PauseDetector,
     positions,
+    tcp_fallback::TcpFallback,
     transport::{PROTOCOL, SeamTransport},
 };
 
@@ -72,6 +74,7 @@ struct GossipState {
     seeds: Vec<String>,
     network: Arc<dyn Network>,
     chitchat: ChitchatHandle,
+    fallback: Arc<TcpFallback>,
     own: Mutex<NodeInfo>,
     view: watch::Sender<Arc<ClusterView>>,
     /// Returns addresses of members that gossip may not know.
@@ -107,7 +110,7 @@ impl GossipHandle {
             return Err(GossipError::Invalid(problem));
         }
         let own = metadata.to_node_info();
-        let transport = SeamTransport { cluster, datagrams: socket.datagrams };
+        let transport = SeamTransport::new(cluster, socket.datagrams, config.interval);
         let settings = chitchat_config(&config, &own, cluster, &seeds);
         let chitchat = spawn_chitchat(settings, encode_metadata(&own, false), &transport);
         let chitchat = chitchat.await.map_err(|error| GossipError::Start(format!("{error:#}")))?;
@@ -120,6 +123,7 @@ impl GossipHandle {
             seeds,
             network: socket.network,
             chitchat,
+            fallback: Arc::clone(&transport.fallback),
             own: Mutex::new(own),
             view: watch::Sender::new(Arc::new(ClusterView { me: id, nodes })),
             members: OnceLock::new(),
@@ -142,6 +146,21 @@ impl GossipHandle {
     pub fn contact_members(&self, members: impl Fn() -> Vec<String> + Send + Sync + 'static) {
         // A second call is ignored: a node has one catalog.
         let _first = self.inner.members.set(Box::new(members));
+    }
+
+    /// Gossips over TCP with nodes that do not answer over UDP.
+    pub fn fall_back_to(&self, peers: Arc<dyn GossipPeers>) {
+        self.inner.fallback.peers.get_or_init(|| peers);
+    }
+
+    /// The response to a frame that another node has sent through its [`GossipPeers`]; empty if there is none.
+    pub async fn answer_peer(&self, frame: Vec<u8>) -> Vec<u8> {
+        self.inner.fallback.answer(frame).await
+    }
+
+    /// Whether other nodes answer this one only over TCP.
+    pub fn is_udp_blocked(&self) -> bool {
+        self.inner.fallback.is_udp_blocked()
     }
 
     /// Tells the other nodes whether this one drains, and so accepts no new calls.
@@ -282,6 +301,7 @@ impl GossipState {
         };
         let _subscription = self.chitchat.with_chitchat(subscribe).await;
         let mut dead = DeadNodes::new(self.config.dead_grace.saturating_sub(self.config.chitchat_grace()));
+        let mut pauses = PauseDetector::new(self.config.interval, tokio::time::Instant::now());
         let mut tick = tokio::time::interval(self.config.interval);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -294,15 +314,21 @@ impl GossipState {
                 () = metadata_changed.notified() => {}
                 _ = tick.tick() => {}
             }
-            self.rebuild_view(&mut dead).await;
+            self.rebuild_view(&mut dead, &mut pauses).await;
         }
     }
 
-    async fn rebuild_view(&self, dead: &mut DeadNodes) {
+    async fn rebuild_view(&self, dead: &mut DeadNodes, pauses: &mut PauseDetector) {
         let previous = Arc::clone(&self.view.borrow());
         let generation = self.own.lock().generation;
         let local = LocalNode { id: self.id, generation, max_peers: self.config.max_nodes.saturating_sub(1) };
-        let build = |gossip: &mut Chitchat| build_view(&local, &previous, incarnations(gossip).into_iter());
+        let build = |gossip: &mut Chitchat| {
+            let mut found = incarnations(gossip);
+            if pauses.is_recovering(tokio::time::Instant::now()) {
+                found.iter_mut().for_each(|incarnation| incarnation.alive |= incarnation.is_alive_in(&previous));
+            }
+            build_view(&local, &previous, found.into_iter())
+        };
         let mut view = self.chitchat.with_chitchat(build).await;
         dead.carry_over(&mut view, &previous, &local, tokio::time::Instant::now());
         self.log_problems(&view);

@@ -15,8 +15,10 @@ pub mod fuzzing; // entry points for fuzzing
 mod gossip_handle; // joins, publishes the view, leaves
 mod membership_view; // gossip state -> view (pure)
 mod node_metadata; // a node's metadata as keys and values (pure)
+mod own_pause; // a paused node does not take the others for dead (pure)
 mod pieces; // large frames without IP fragments (pure)
 mod positions; // how far the replicas of each node are
+mod tcp_fallback; // gossip with nodes that do not answer over UDP
 mod transport; // chitchat's sockets over the network seam
 
 pub use self::{
@@ -24,4 +26,5 @@ pub use self::{
     error::GossipError,
     gossip_handle::{GossipHandle, GossipSocket},
     node_metadata::{NodeMetadata, check_zone},
+    tcp_fallback::GossipPeers,
 };

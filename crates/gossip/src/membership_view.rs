@@ -21,6 +21,12 @@ pub(crate) struct Incarnation<'a, M> {
     pub(crate) metadata: &'a M,
 }
 
+impl<M> Incarnation<'_, M> {
+    pub(crate) fn is_alive_in(&self, view: &ClusterView) -> bool {
+        view.alive().any(|node| node.generation == self.generation && gossip_name(node.id) == self.gossip_name)
+    }
+}
+
 /// The other nodes, and what operators must know about them.
 #[derive(Debug)]
 pub(crate) struct MembershipView {

@@ -8,7 +8,7 @@
 
 use std::{
     io,
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     panic::AssertUnwindSafe,
     sync::Arc,
     time::Duration,
@@ -24,12 +24,17 @@ use futures::FutureExt as _;
 use onrush_seams::DatagramSocket;
 use onrush_system::LogLimit;
 use onrush_types::ClusterId;
-use tokio::time::Instant;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 use tracing::warn;
 
 use crate::{
     frame::{MAX_DATAGRAM, decode_frame, encode_frame, find_size_problem},
     pieces::{self, Reassembly},
+    tcp_fallback::{TcpFallback, TcpFrame},
 };
 
 /// The protocol version that every node writes. It compresses digests, so that a datagram holds more nodes.
@@ -42,10 +47,16 @@ const CODEC_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this number of consecutive receive errors the socket counts as broken.
 const MAX_RECEIVE_ERRORS: u32 = 100;
 
+/// What chitchat is told as the sender of a frame that has arrived over TCP. It responds before it receives the next.
+const TCP_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
 /// Gives the socket that was bound before to chitchat.
 pub(crate) struct SeamTransport {
-    pub(crate) cluster: ClusterId,
-    pub(crate) datagrams: Arc<dyn DatagramSocket>,
+    cluster: ClusterId,
+    datagrams: Arc<dyn DatagramSocket>,
+    pub(crate) fallback: Arc<TcpFallback>,
+    /// Until the socket is opened.
+    tcp_frames: Mutex<Option<mpsc::Receiver<TcpFrame>>>,
 }
 
 #[async_trait]
@@ -56,10 +67,20 @@ impl Transport for SeamTransport {
 }
 
 impl SeamTransport {
+    /// `interval` is the time between two rounds of gossip.
+    pub(crate) fn new(cluster: ClusterId, datagrams: Arc<dyn DatagramSocket>, interval: Duration) -> Self {
+        let (fallback, tcp_frames) = TcpFallback::new(interval);
+        Self { cluster, datagrams, fallback, tcp_frames: Mutex::new(Some(tcp_frames)) }
+    }
+
     async fn open_socket(&self) -> anyhow::Result<SeamSocket> {
+        let tcp_frames = self.tcp_frames.lock().take().context("the gossip socket is open already")?;
         Ok(SeamSocket {
             cluster: self.cluster,
             datagrams: Arc::clone(&self.datagrams),
+            fallback: Arc::clone(&self.fallback),
+            tcp_frames,
+            tcp_response: None,
             frame_number: 0,
             reassembly: Reassembly::default(),
             codec: LoopbackCodec::open().await?,
@@ -76,6 +97,10 @@ impl SeamTransport {
 struct SeamSocket {
     cluster: ClusterId,
     datagrams: Arc<dyn DatagramSocket>,
+    fallback: Arc<TcpFallback>,
+    tcp_frames: mpsc::Receiver<TcpFrame>,
+    /// Takes the response to the last frame, if that has arrived over TCP.
+    tcp_response: Option<oneshot::Sender<Vec<u8>>>,
     frame_number: u8,
     reassembly: Reassembly,
     codec: LoopbackCodec,
@@ -106,13 +131,19 @@ impl Socket for SeamSocket {
 
     /// An unreachable peer does not cause an error: the failure detector notices it.
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> anyhow::Result<SendOutcome> {
+        let is_syn = matches!(envelope.message, ChitchatMessage::Syn { .. });
         let Some(payload) = self.codec.encode(envelope).await? else {
             self.replace_codec().await?;
             return Ok(SendOutcome { num_bytes_sent: 0 });
         };
         let frame = encode_frame(self.cluster, payload);
         let num_bytes_sent = frame.len();
-        if let Some(problem) = find_size_problem(&frame) {
+        if is_syn {
+            self.fallback.watch_handshake(to, &frame);
+        }
+        if let Some(response) = self.tcp_response.take_if(|_| to == TCP_PEER) {
+            drop(response.send(frame));
+        } else if let Some(problem) = find_size_problem(&frame) {
             self.log_unsent(to, &problem);
         } else if let Err(error) = self.send_frame(frame, to).await {
             self.log_unsent(to, &error.to_string());
@@ -129,11 +160,14 @@ impl Socket for SeamSocket {
                 };
                 self.decoding = None;
                 if let Some(envelope) = message? {
+                    if from != TCP_PEER && matches!(envelope.message, ChitchatMessage::SynAck { .. }) {
+                        self.fallback.record_udp_answer(from);
+                    }
                     return Ok(RecvOutcome { from_addr: from, envelope, num_bytes_received: length });
                 }
                 self.log_rejected(from, "chitchat cannot decode it");
             }
-            self.receive_datagram().await?;
+            self.receive_frame().await?;
         }
     }
 }
@@ -147,9 +181,18 @@ impl SeamSocket {
         Ok(())
     }
 
-    /// Receives one datagram and passes it to the codec if it is valid.
-    async fn receive_datagram(&mut self) -> anyhow::Result<()> {
-        let (length, from) = match self.datagrams.recv_from(&mut self.buffer).await {
+    /// Receives one datagram, or one frame over TCP.
+    async fn receive_frame(&mut self) -> anyhow::Result<()> {
+        self.tcp_response = None;
+        let received = tokio::select! {
+            biased;
+            Some(TcpFrame { frame, response }) = self.tcp_frames.recv() => {
+                self.tcp_response = Some(response);
+                return self.submit_frame(TCP_PEER, &frame);
+            }
+            received = self.datagrams.recv_from(&mut self.buffer) => received,
+        };
+        let (length, from) = match received {
             Ok(received) => received,
             Err(error) if is_transient(&error) && self.receive_errors < MAX_RECEIVE_ERRORS => {
                 self.receive_errors += 1;
@@ -162,8 +205,17 @@ impl SeamSocket {
         let Some(frame) = self.reassembly.add(from, self.buffer.get(..length).unwrap_or_default()) else {
             return Ok(());
         };
+        self.submit_frame(from, &frame)
+    }
+
+    /// Passes a frame to the codec if it is valid.
+    fn submit_frame(&mut self, from: SocketAddr, frame: &[u8]) -> anyhow::Result<()> {
         let length = frame.len();
-        match decode_frame(self.cluster, &frame) {
+        if length > MAX_DATAGRAM {
+            self.log_rejected(from, "it is larger than a datagram");
+            return Ok(());
+        }
+        match decode_frame(self.cluster, frame) {
             Ok(payload) if self.codec.submit(payload)? => {
                 self.decoding = Some(PendingMessage { from, length, deadline: Instant::now() + CODEC_TIMEOUT });
             }
@@ -326,7 +378,7 @@ mod tests {
     async fn pair(cluster: ClusterId) -> (Box<dyn Socket>, Arc<dyn DatagramSocket>) {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let datagrams = TokioNetwork.datagrams(loopback).await.unwrap();
-        let transport = SeamTransport { cluster, datagrams: Arc::clone(&datagrams) };
+        let transport = SeamTransport::new(cluster, Arc::clone(&datagrams), Duration::ZERO);
         (transport.open(loopback).await.unwrap(), datagrams)
     }
 
@@ -367,7 +419,7 @@ mod tests {
         let message = || ChitchatMessage::Syn { cluster_id: "c".repeat(5_000), digest: Default::default() };
         let large = || ChitchatEnvelope { version: PROTOCOL, message: message() };
         let (_, datagrams) = pair(cluster).await;
-        let transport = SeamTransport { cluster, datagrams };
+        let transport = SeamTransport::new(cluster, datagrams, Duration::ZERO);
         let mut sender = transport.open_socket().await.unwrap();
         let (mut receiver, raw) = pair(cluster).await;
         let to = raw.local_addr().unwrap();
@@ -396,7 +448,7 @@ mod tests {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let cluster = ClusterId::new();
         let datagrams = TokioNetwork.datagrams(loopback).await.unwrap();
-        let mut socket = SeamTransport { cluster, datagrams }.open_socket().await.unwrap();
+        let mut socket = SeamTransport::new(cluster, datagrams, Duration::ZERO).open_socket().await.unwrap();
         // The codec was given a message that never arrives there.
         socket.decoding = Some(PendingMessage { from: loopback, length: 9, deadline: Instant::now() + CODEC_TIMEOUT });
         let (mut other, _) = pair(cluster).await;

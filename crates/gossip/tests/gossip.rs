@@ -2,13 +2,18 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 use std::{
+    io,
     net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
-use onrush_gossip::{Config, GossipError, GossipHandle, GossipSocket, NodeMetadata};
-use onrush_seams::{Network as _, TokioNetwork};
+use async_trait::async_trait;
+use onrush_gossip::{Config, GossipError, GossipHandle, GossipPeers, GossipSocket, NodeMetadata};
+use onrush_seams::{DatagramSocket, Network as _, TokioNetwork};
 use onrush_types::{ClusterId, ClusterView, NodeAddresses, NodeId, NodeInfo, Roles};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -336,4 +341,74 @@ async fn a_broken_socket_ends_gossip_with_its_reason() {
     fail.cancel();
     let error = tokio::time::timeout(TIMEOUT, node.task).await.unwrap().unwrap().unwrap_err();
     assert!(matches!(&error, GossipError::Stopped(reason) if reason.contains("broken")), "{error}");
+}
+
+/// A socket behind a firewall.
+struct BlockableSocket {
+    socket: Arc<dyn DatagramSocket>,
+    is_blocked: AtomicBool,
+}
+
+#[async_trait]
+impl DatagramSocket for BlockableSocket {
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.socket.local_addr()
+    }
+
+    async fn send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
+        if self.is_blocked.load(Ordering::SeqCst) { Ok(bytes.len()) } else { self.socket.send_to(bytes, to).await }
+    }
+
+    async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        loop {
+            let received = self.socket.recv_from(buffer).await?;
+            if !self.is_blocked.load(Ordering::SeqCst) {
+                return Ok(received);
+            }
+        }
+    }
+}
+
+/// The nodes to which a node can open connections.
+struct Reachable(Vec<(SocketAddr, GossipHandle)>);
+
+#[async_trait]
+impl GossipPeers for Reachable {
+    async fn exchange(&self, to: SocketAddr, frame: Vec<u8>) -> io::Result<Vec<u8>> {
+        let (_, gossip) = self.0.iter().find(|(peer, _)| *peer == to).ok_or(io::ErrorKind::ConnectionRefused)?;
+        Ok(gossip.answer_peer(frame).await)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_udp_has_the_same_view_as_the_others_through_one_connection() {
+    let cluster = ClusterId::new();
+    let one = GossipingNode::start(cluster, 1, &[]).await;
+    let seeds = [one.peer.to_string()];
+    let two = GossipingNode::start(cluster, 2, &seeds).await;
+    let (GossipSocket { network, datagrams }, peer) = bind(loopback()).await;
+    let firewall = Arc::new(BlockableSocket { socket: datagrams, is_blocked: AtomicBool::new(true) });
+    let socket = GossipSocket { network, datagrams: firewall.clone() };
+    let three = GossipingNode::start_on(cluster, metadata(3, 1, peer), &seeds, socket).await;
+    three.gossip.fall_back_to(Arc::new(Reachable(vec![(one.peer, one.gossip.clone())])));
+
+    for node in [&one, &two, &three] {
+        node.wait_for_view("all three are alive", |view| view.alive().count() == 3).await;
+    }
+    three.gossip.set_draining(true);
+    two.wait_for_node(3, "node 3 drains", |node| node.draining).await;
+    two.kill().await;
+    three.wait_for_view("only node 2 is dead", |view| view.alive().map(|node| node.id.0).eq([1, 3])).await;
+
+    for is_blocked in [true, false] {
+        firewall.is_blocked.store(is_blocked, Ordering::SeqCst);
+        let mut rounds = tokio::time::interval(config().interval);
+        let noticed = async {
+            while three.gossip.is_udp_blocked() != is_blocked {
+                rounds.tick().await;
+            }
+        };
+        tokio::time::timeout(TIMEOUT, noticed).await.unwrap();
+    }
+    assert!(!one.gossip.is_udp_blocked());
 }

@@ -63,10 +63,10 @@ mod stop_handover; // votes and last copies move before a stop
 mod store_guard; // only deletes while the voters' disks are almost full
 mod stores; // key-value stores
 mod supervisor; // owns the tasks
+mod tcp_gossip; // gossip where UDP is blocked
 pub mod telemetry;
 pub mod token_reset;
 mod traces; // for an OpenTelemetry collector
-mod udp_check; // finds firewalls that drop gossip
 mod waiting_rooms; // their reports, to the other gateways
 mod watchdog; // finds tasks that make no progress
 mod workflows;

@@ -4,11 +4,10 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use onrush_catalog::Catalog;
 use onrush_catalog_raft::Consensus;
-use onrush_proto::control::ControlClient;
 use onrush_seams::WallClock;
 use onrush_system::DiskSpace;
 use onrush_trust::PrivateNetwork;
-use onrush_types::{ClusterView, Revision};
+use onrush_types::ClusterView;
 use tokio::{
     sync::watch,
     task::spawn_blocking,
@@ -24,7 +23,6 @@ use crate::{
     quota_metrics::QuotaMonitor,
     running_node::RunningNode,
     supervisor::{Stage, Supervisor},
-    udp_check::UdpCheck,
 };
 
 const CLUSTER_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,15 +58,7 @@ pub(crate) fn start_monitoring(node: &RunningNode, context: &NodeContext, superv
         clock: Arc::clone(&context.clock),
     };
     supervisor.spawn(Stage::Work, "disk monitoring", machine.run(stop.clone()));
-    supervisor.spawn(Stage::Work, "quota monitoring", QuotaMonitor::new(node, context).run(stop.clone()));
-    let peers = ControlClient::new(context.connect_peers());
-    let answers = move |member| {
-        let peers = peers.clone();
-        async move { peers.await_revision(member, Revision::default(), Duration::ZERO).await.is_ok() }
-    };
-    let check = UdpCheck::new(context.me, context.view.clone(), context.catalog.clone(), node.base.health.clone());
-    let gossip_interval = node.base.settings.tune.gossip.interval;
-    supervisor.spawn(Stage::Work, "check of gossip", check.run(gossip_interval, answers, stop));
+    supervisor.spawn(Stage::Work, "quota monitoring", QuotaMonitor::new(node, context).run(stop));
 }
 
 struct ClusterMonitor {

@@ -32,6 +32,7 @@ use crate::{
     local_control::LocalControl,
     node_base::NodeBase,
     running_node::RunningNode,
+    tcp_gossip::connect_tcp_gossip,
 };
 
 /// Serves all services for peers, and admits new nodes.
@@ -61,6 +62,7 @@ pub(crate) fn serve_peers(
         .add_service(member_service(base.introduction.clone()))
         .add_service(GroupSnapshotsService::server(node.data.group_host.clone(), cluster, me))
         .add_service(artifacts.into_server())
+        .add_service(connect_tcp_gossip(&node.gossip, context))
         .add_service(WorkerService::new(picture_host.clone(), load_source(worker), cluster, me).into_server())
         .add_service(ChannelOwnerService::server(node.data.channels.owner().clone(), cluster, me))
         .add_service(pools_service(node.data.databases.clone(), cluster, me))
