@@ -12,6 +12,7 @@ mod clocks;
 mod command_line;
 mod compatibility;
 mod deploys;
+mod failing_workers;
 mod failover;
 mod gateway_tls;
 mod image_service;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use onrush_types::NodeId;
+use onrush_types::{AvoidedWorker, NodeId};
 
 /// What the nodes report of all Raft groups and of the copies of objects and code. Needs no quorum.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -15,6 +15,8 @@ pub struct ClusterHealth {
     pub lost_copies: Option<u64>,
     /// Weaknesses that have cost nothing yet, and stalled tasks, as sentences for operators.
     pub warnings: Vec<String>,
+    /// The workers that gateways avoid. Apart from the warnings, because not every caller may know their functions.
+    pub avoided_workers: Vec<AvoidedWorker>,
     /// All nodes of the catalog.
     pub nodes: BTreeMap<NodeId, NodeHealth>,
 }

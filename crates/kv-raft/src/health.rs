@@ -87,6 +87,7 @@ impl<'a> ObservedCluster<'a> {
             missing_copies: None,
             lost_copies: None,
             warnings: groups.iter().flat_map(ObservedGroup::warnings).collect(),
+            avoided_workers: self.reports.values().flat_map(|report| report.avoided_workers.clone()).collect(),
             nodes,
         }
     }

@@ -21,7 +21,7 @@ pub(crate) use self::copies::CopyCounter;
 use self::{
     copies::{CopyHolders, add_copies},
     stalls::describe_stalls,
-    warnings::find_warnings,
+    warnings::{check_udp, find_warnings},
 };
 use crate::local_control::LocalControl;
 
@@ -92,6 +92,7 @@ impl HealthCollector {
         add_copies(&mut health, &copies, &CopyHolders { storage: &storage, ephemeral: &ephemeral });
         health.warnings.extend(find_warnings(&health, &catalog, &view, &voters));
         let named = reports.iter().filter_map(|(node, report)| Some((catalog.nodes.get(node)?.name.as_str(), report)));
+        health.warnings.extend(check_udp(named.clone()));
         let stalls = named.flat_map(|(name, report)| report.stalls.iter().map(move |stall| (name, stall)));
         health.warnings.extend(describe_stalls(stalls));
         health

@@ -66,9 +66,9 @@ pub(crate) async fn build_components(
     let runtimes = start_runtimes(&base, context.me, confinement, &data.state(&context), &data.purges)?;
     let assets = build_assets(&context, artifacts.clone());
     let path = build_call_path(&base, &context, &runtimes, &artifacts, &assets, &data)?;
-    let CallPath { worker, cached_worker, picture_host, router, cached_router, pictures } = path;
     let audit = open_audit_log(&base, &context);
-    let local_control = context.build_local_control(&base, &consensus, &worker, &gossip, &audit, &data);
+    let local_control = context.build_local_control(&base, &consensus, &path, &gossip, &audit, &data);
+    let CallPath { worker, cached_worker, picture_host, router, cached_router, pictures } = path;
     // Shared, so that a client's request rate applies to the gateway and the API together.
     let authenticator = Arc::new(Authenticator::new(base.settings.issuer.clone()));
     let control = Arc::new(context.build_cluster_control(&local_control, &data, &artifacts));
@@ -142,11 +142,11 @@ async fn join(base: &NodeBase, identity: NodeIdentity, supervisor: &mut Supervis
 }
 
 /// What a call passes between the gateway and a runtime.
-struct CallPath {
-    worker: Arc<Worker>,
+pub(crate) struct CallPath {
+    pub(crate) worker: Arc<Worker>,
     cached_worker: Arc<CachingInvoke>,
     picture_host: Arc<PictureHost>,
-    router: Arc<Router>,
+    pub(crate) router: Arc<Router>,
     cached_router: Arc<CachingInvoke>,
     pictures: Arc<PictureService>,
 }

@@ -11,7 +11,6 @@ use onrush_progress::Progress;
 use onrush_proto::{control::ControlClient, peers::PeerChannels};
 use onrush_seams::{Network, WallClock};
 use onrush_types::{ClusterId, ClusterView, Label, NodeId};
-use onrush_worker::Worker;
 use tokio::sync::watch;
 
 use crate::{
@@ -19,6 +18,7 @@ use crate::{
     certificate_renewal::CertificateRenewer,
     cluster_control::ClusterControl,
     cluster_health::{CopyCounter, HealthCollector},
+    components::CallPath,
     function_data::FunctionData,
     key_sync::KeySync,
     local_control::LocalControl,
@@ -88,7 +88,7 @@ impl NodeContext {
         &self,
         base: &NodeBase,
         consensus: &Arc<Consensus>,
-        worker: &Arc<Worker>,
+        path: &CallPath,
         gossip: &Arc<GossipHandle>,
         audit: &Arc<AuditLog>,
         data: &FunctionData,
@@ -97,7 +97,8 @@ impl NodeContext {
         let key_sync = base.trust.clone().map(|trust| KeySync::new(trust, self.me, self.catalog.clone(), peers));
         Arc::new(LocalControl {
             consensus: Arc::clone(consensus),
-            worker: Arc::clone(worker),
+            worker: Arc::clone(&path.worker),
+            router: Arc::clone(&path.router),
             api: std::sync::OnceLock::new(),
             groups: Arc::clone(&data.group_host),
             queue: Arc::clone(&data.calls),

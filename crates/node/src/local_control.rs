@@ -15,6 +15,7 @@ use onrush_clock::ClusterClock;
 use onrush_gossip::GossipHandle;
 use onrush_kv_raft::GroupHost;
 use onrush_proto::control::{IssuedCertificate, LocalNode};
+use onrush_router::Router;
 use onrush_seams::WallClock;
 use onrush_sql::Databases;
 use onrush_stats::{CallStats, DayHistory, NodeReport, RouteQuery, RouteReport};
@@ -35,6 +36,7 @@ use crate::{
 pub(crate) struct LocalControl {
     pub(crate) consensus: Arc<Consensus>,
     pub(crate) worker: Arc<Worker>,
+    pub(crate) router: Arc<Router>,
     /// Set later, because the API is built from this control.
     pub(crate) api: OnceLock<Weak<Api>>,
     pub(crate) groups: Arc<GroupHost>,
@@ -146,6 +148,8 @@ impl LocalNode for LocalControl {
         let commands = self.api.get().and_then(Weak::upgrade).map_or(0, |api| api.count_commands());
         MemberReport {
             replicas,
+            avoided_workers: self.router.avoided_workers(),
+            is_udp_blocked: self.gossip.is_udp_blocked(),
             is_draining: self.health.is_in(&Phase::Draining) || self.health.is_in(&Phase::Stopping),
             running_calls: (running_calls.max(self.databases.count_unfinished()) + commands) as u64,
             clock_offset_ms: self.cluster_clock.deviation_ms(),

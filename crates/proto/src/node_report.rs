@@ -4,7 +4,7 @@ use onrush_stats::{
     CallActivity, CallCost, DrainEstimate, Durations, FunctionActivity, FunctionBacklog, FunctionLoad, FunctionUsage,
     NodeReport, StartFailure, WorkerLoad,
 };
-use onrush_types::{MemberReport, NodeId, ReplicaReport, Stall, VersionNumber};
+use onrush_types::{AvoidedWorker, MemberReport, NodeId, ReplicaReport, Stall, VersionNumber};
 
 use crate::{
     control::{decode_name, encode_name},
@@ -77,7 +77,14 @@ pub(crate) fn encode_member_report(report: MemberReport) -> wire::MemberReport {
         }
     };
     let encode_stall = |Stall { task, seconds, error, remedy }| wire::Stall { task, seconds, error, remedy };
+    let encode_avoided = |AvoidedWorker { worker, function, reason }| wire::AvoidedWorker {
+        worker: worker.0,
+        function: Some(encode_name(&function)),
+        reason,
+    };
     wire::MemberReport {
+        avoided_workers: report.avoided_workers.into_iter().map(encode_avoided).collect(),
+        udp_blocked: report.is_udp_blocked,
         stalls: report.stalls.into_iter().map(encode_stall).collect(),
         replicas: report.replicas.into_iter().map(encode_replica).collect(),
         draining: report.is_draining,
@@ -105,7 +112,12 @@ pub(crate) fn decode_member_report(report: wire::MemberReport) -> MemberReport {
         }
     };
     let decode_stall = |wire::Stall { task, seconds, error, remedy }| Stall { task, seconds, error, remedy };
+    let decode_avoided = |wire::AvoidedWorker { worker, function, reason }| {
+        Some(AvoidedWorker { worker: NodeId(worker), function: decode_name(function).ok()?, reason })
+    };
     MemberReport {
+        avoided_workers: report.avoided_workers.into_iter().filter_map(decode_avoided).collect(),
+        is_udp_blocked: report.udp_blocked,
         stalls: report.stalls.into_iter().map(decode_stall).collect(),
         replicas: report.replicas.into_iter().map(decode_replica).collect(),
         is_draining: report.draining,

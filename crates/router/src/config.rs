@@ -52,15 +52,16 @@ pub struct Config {
     /// A call with less time left is not retried.
     #[serde(rename = "least-remaining", with = "humantime_serde")]
     pub min_remaining: Duration,
-    /// Consecutive failed calls that [eject a node](docs/guides/deploys.md#a-node-that-cannot-run-a-version).
+    /// Consecutive calls that a node may lose, as by a broken connection, before it is ejected.
     pub ejection_failures: u32,
-    /// How long a node is ejected the first time; doubles with each further ejection.
+    /// How long a node is ejected or [avoided](docs/guides/deploys.md#a-node-that-cannot-run-a-version) the first time;
+    /// doubles with each further time.
     #[serde(with = "humantime_serde")]
     pub ejection: Duration,
     /// Maximum duration of an ejection.
     #[serde(with = "humantime_serde")]
     pub ejection_max: Duration,
-    /// Percentage of the nodes that can be ejected for failed calls. A failed connection always ejects.
+    /// Percentage of the nodes that can be ejected for lost calls. A failed connection always ejects.
     pub ejection_percent: u32,
     /// Interval at which nodes are probed once their ejection has expired.
     #[serde(with = "humantime_serde")]

@@ -39,6 +39,8 @@ pub(crate) struct Endpoints {
     pub(crate) list: Vec<Endpoint>,
     /// The ids of the nodes in `list`.
     ids: Vec<NodeId>,
+    /// The same as the policy takes them, in ascending order.
+    pub(crate) numbers: Vec<u64>,
     sampler: CapacitySampler,
     /// The index of this node in `list`.
     pub(crate) local: Option<usize>,
@@ -55,12 +57,18 @@ impl Endpoints {
         let sampler = CapacitySampler::new(found.iter().map(|(info, _)| capacity(info)));
         let local = found.iter().position(|(info, _)| info.id == view.me);
         let ids = found.iter().map(|(info, _)| info.id).collect();
+        let numbers = found.iter().map(|(info, _)| info.id.0).collect();
         let list = found.into_iter().map(|(info, node)| {
             node.set_speed(info.speed.max(1));
             Endpoint { node, slots: f64::from(info.slots.max(1)) }
         });
         let list = list.collect();
-        Self { watch, catalog, list, ids, sampler, local }
+        Self { watch, catalog, list, ids, numbers, sampler, local }
+    }
+
+    /// The index of a node in `list`.
+    pub(crate) fn index_of(&self, node: NodeId) -> Option<usize> {
+        self.ids.binary_search(&node).ok()
     }
 
     /// Draws the index of a node at random, weighted by capacity; `None` without nodes.

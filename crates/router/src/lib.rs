@@ -8,12 +8,13 @@ mod router; // the path of a call
 
 mod attempt; // whether a failed call is retried (pure)
 mod endpoints; // the nodes that serve calls
+mod failed_calls; // where recent calls have failed, for their retries
 mod node_handle; // client, load and health of one node
 mod outlier; // ejection and readmission of failing nodes (pure)
 pub mod policy; // load balancing: power of two choices by expected latency (pure)
 mod replay_body; // a request that can be sent again
 mod retry_budget;
-mod version_health; // versions that fail on one node
+mod version_health; // the failures of each version on each worker
 
 mod config;
 mod metrics;

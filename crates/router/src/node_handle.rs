@@ -15,7 +15,6 @@ use crate::{
     config::Config,
     outlier::{NodeFailure, NodeHealth},
     policy::{NodeStats, ReportedLoad, to_micros},
-    version_health::VersionHealth,
 };
 
 pub(crate) struct NodeHandle {
@@ -24,7 +23,6 @@ pub(crate) struct NodeHandle {
     /// `None` for this node, whose load is read directly.
     pub(crate) probe: Option<Arc<dyn LoadProbe>>,
     pub(crate) stats: NodeStats,
-    pub(crate) versions: VersionHealth,
     /// The speed of a slot as the node reports it, in percent of a normal core.
     speed_percent: AtomicU32,
     health: Mutex<NodeHealth>,
@@ -40,7 +38,6 @@ impl NodeHandle {
             invoke,
             probe,
             stats: NodeStats::new(rtt),
-            versions: VersionHealth::default(),
             speed_percent: AtomicU32::new(100),
             health: Mutex::default(),
             has_failures: AtomicBool::new(false),

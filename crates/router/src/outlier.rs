@@ -1,8 +1,6 @@
 //! Outlier ejection: a node that fails gets no calls for a while, is then probed, and gets calls again once it
 //! replies. Pure.
 
-use std::time::Duration;
-
 use onrush_types::Backoff;
 use tokio::time::Instant;
 
@@ -90,17 +88,16 @@ impl NodeHealth {
     }
 
     fn eject(&mut self, now: Instant, config: &Config) {
-        self.state = EjectionState::Ejected { until: now + ejection_time(self.ejections, config) };
+        let backoff = Backoff { initial: config.ejection, max: config.ejection_max };
+        self.state = EjectionState::Ejected { until: now + backoff.delay(self.ejections) };
         self.ejections += 1;
     }
 }
 
-pub(crate) fn ejection_time(earlier_ejections: u32, config: &Config) -> Duration {
-    Backoff { initial: config.ejection, max: config.ejection_max }.delay(earlier_ejections)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

@@ -7,11 +7,13 @@
 //!    cost wins: round trip, wait, and the call itself at the node's speed.
 //! 3. If too little is known of the sampled nodes, and knowing more could save more time than a probe takes, their load
 //!    is probed first, within a budget and with one probe in flight per node.
+//! 4. A node on which the version fails more often than on others gets the call only if they are much busier.
 mod candidates; // the nodes for a call, and the sampled ones
 mod capacity_sampler;
 mod change_detector; // CUSUM: a node suddenly becomes slow, or recovers
 mod choice; // local first, then power of two choices
 mod cost; // how long a call is expected to take on a node
+mod failures; // the share of failed calls on each worker, and the workers to avoid
 mod latency_model; // how long each function takes
 mod node_stats; // what is known of one node
 mod params; // the configuration in microseconds
@@ -23,8 +25,9 @@ pub(crate) use self::params::to_micros;
 pub use self::{
     candidates::{Candidate, Candidates, MAX_SAMPLED, SampledNodes},
     capacity_sampler::CapacitySampler,
-    choice::{NodeChoice, choose_node, choose_probed},
+    choice::{NodeChoice, choose_despite_failures, choose_node, choose_probed},
     cost::CallContext,
+    failures::{AvoidedNode, Failure, FinishedCall, VersionFailures},
     latency_model::{LatencyModel, LatencySample},
     node_stats::{LoadEstimate, NodeStats, ReportedLoad},
     params::PolicyParams,

@@ -19,19 +19,22 @@ use crate::{
     attempt::RetryDecision,
     config::Config,
     endpoints::{ClusterWatch, Endpoints, remove_departed},
+    failed_calls::FailedCalls,
     metrics::RouterMetrics,
     node_handle::NodeHandle,
     policy::{LatencyModel, PolicyParams},
     replay_body::ReplayRequest,
     retry_budget::{RetryBudget, SuccessCount},
+    version_health::VersionHealth,
 };
 
+mod call_outcome; // which outcomes count as failures of a worker
 mod choose_node; // candidates and the policy's choice
 mod key_owner; // calls that share replies with the whole cluster
 mod probes; // asks other nodes for their load
 mod readmission; // ejected nodes that have recovered
 mod retry; // what becomes of a call after a failed attempt
-mod send; // one call to one node, and what its outcome tells
+mod send; // one call to one node, and what it tells about the node
 mod session_node; // calls of functions with affinity
 
 /// The client of another node.
@@ -99,6 +102,9 @@ pub struct Router {
     /// The other nodes that gossip knows, whether they serve calls or not.
     nodes: Mutex<BTreeMap<NodeId, Arc<NodeHandle>>>,
     model: LatencyModel,
+    versions: VersionHealth,
+    failed_foreground_calls: FailedCalls,
+    failed_background_calls: FailedCalls,
     started_at: Instant,
     retry_budget: Mutex<RetryBudget>,
     successes: SuccessCount,
@@ -127,6 +133,9 @@ impl Router {
             entropy: parts.entropy,
             nodes: Mutex::default(),
             model: LatencyModel::new(&params, config.known_functions),
+            versions: VersionHealth::default(),
+            failed_foreground_calls: FailedCalls::default(),
+            failed_background_calls: FailedCalls::default(),
             started_at: now,
             successes: SuccessCount::new(&retry_budget),
             retry_budget: Mutex::new(retry_budget),
@@ -183,10 +192,10 @@ impl Router {
 
     /// Sends a call to the best node, and to others as long as it may be retried.
     async fn route(&self, call: Invocation) -> Result<Reply, InvokeError> {
-        let Invocation { id, target, deadline, attempt, sharing, event, mut request } = call;
+        let mut history = CallHistory::new(call.attempt, self.find_failed_workers(&call));
+        let Invocation { id, target, deadline, attempt: _, sharing, event, mut request } = call;
         let function = hash_target(&target);
-        let mut history = CallHistory::new(attempt);
-        let first = self.choose_first_node(sharing.as_deref(), &target, request.headers()).await;
+        let first = self.choose_first_node(sharing.as_deref(), &target, request.headers(), &history).await;
         let Some(FirstNode { mut node, has_session }) = first else {
             self.metrics.no_worker.increment(1);
             return Err(no_worker());
@@ -208,7 +217,7 @@ impl Router {
                 event: event.clone(),
                 request: sent,
             };
-            let error = match self.send(&node, function, call).await {
+            let error = match self.send(&node, &target, function, call).await {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
@@ -227,7 +236,7 @@ impl Router {
             }
             let time_left = deadline.remaining();
             // Looked for first: without another node, the call takes nothing from the retry budget.
-            let next = self.choose_node_for(sharing.as_deref(), &target, &history.tried).await;
+            let next = self.choose_next_node(sharing.as_deref(), &target, &history).await;
             let (Some(next), Some(again)) = (next, kept) else {
                 return Err(error.after_retries(history.may_have_run));
             };

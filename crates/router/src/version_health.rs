@@ -1,49 +1,47 @@
-//! The versions that fail on one node while the node itself is healthy. Their calls avoid the node for a while: it
-//! answers faster than the others, and would otherwise attract them.
+//! The failures of all versions that have any. Calls of other versions read one atomic, and take no lock.
 
 use std::{
     collections::HashMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
+use onrush_invoke::CallTarget;
+use onrush_types::{AvoidedWorker, Backoff, NodeId};
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
-use crate::{config::Config, outlier::ejection_time};
+use crate::policy::{AvoidedNode, Failure, FinishedCall, VersionFailures};
 
-/// Maximum number of versions whose failures are remembered for one node.
+/// Maximum number of versions whose failures are remembered.
 const MAX_VERSIONS: usize = 1_024;
 
-/// Versions are given by their hashes.
+/// A version without a call for two hours is forgotten.
+const MAX_IDLE_MICROS: u64 = 2 * 3_600_000_000;
+const SWEEP_INTERVAL_MICROS: u64 = 60_000_000;
+
+/// An avoided worker is reported for five minutes after its last failure.
+const REPORT_MICROS: u64 = 300_000_000;
+const MAX_REPORTED: usize = 32;
+
+/// Versions are given by their hashes, and times in microseconds since the gateway started.
 #[derive(Default)]
 pub(crate) struct VersionHealth {
-    /// Has the bit of each version in `failures`, so that calls of other versions take no lock.
-    filter: AtomicU64,
-    failures: Mutex<HashMap<u64, VersionFailures>>,
+    /// Has the bit of each version in the table.
+    tracked: AtomicU64,
+    /// Has the bit of each version that avoids a worker.
+    avoiding: AtomicU64,
+    table: Mutex<VersionTable>,
 }
 
-/// What has happened since the last successful call.
 #[derive(Default)]
-struct VersionFailures {
-    failed_calls: u32,
-    exclusions: u32,
-    excluded_until: Option<Instant>,
+struct VersionTable {
+    versions: HashMap<u64, TrackedVersion>,
+    swept_at: u64,
 }
 
-impl VersionFailures {
-    fn is_excluded(&self, now: Instant) -> bool {
-        self.excluded_until.is_some_and(|until| until > now)
-    }
-
-    /// Calls that were in flight when the version was excluded do not extend that.
-    fn exclude(&mut self, now: Instant, config: &Config) -> bool {
-        let is_new = !self.is_excluded(now);
-        if is_new {
-            self.excluded_until = Some(now + ejection_time(self.exclusions, config));
-            self.exclusions += 1;
-        }
-        is_new
-    }
+struct TrackedVersion {
+    target: CallTarget,
+    failures: VersionFailures,
+    avoids_any: bool,
 }
 
 const fn filter_bit(version: u64) -> u64 {
@@ -51,78 +49,149 @@ const fn filter_bit(version: u64) -> u64 {
 }
 
 impl VersionHealth {
-    fn may_contain(&self, version: u64) -> bool {
-        self.filter.load(Ordering::Relaxed) & filter_bit(version) != 0
+    /// Whether successful calls of this version may have to be recorded.
+    pub(crate) fn is_tracked(&self, version: u64) -> bool {
+        self.tracked.load(Relaxed) & filter_bit(version) != 0
     }
 
-    pub(crate) fn is_excluded(&self, version: u64) -> bool {
-        self.may_contain(version)
-            && self.failures.lock().get(&version).is_some_and(|failures| failures.is_excluded(Instant::now()))
+    /// See [`VersionFailures::avoided`].
+    pub(crate) fn avoided(&self, version: u64, now: u64) -> Vec<AvoidedNode> {
+        self.if_avoiding(version, |failures| failures.avoided(now).collect()).unwrap_or_default()
     }
 
-    pub(crate) fn record_success(&self, version: u64) {
-        if self.may_contain(version) {
-            let mut failures = self.failures.lock();
-            if failures.remove(&version).is_some() {
-                self.filter
-                    .store(failures.keys().fold(0, |bits, version| bits | filter_bit(*version)), Ordering::Relaxed);
+    /// See [`VersionFailures::start_trial`].
+    pub(crate) fn start_trial(&self, version: u64, worker: NodeId, now: impl FnOnce() -> u64) -> bool {
+        self.if_avoiding(version, |failures| failures.start_trial(worker.0, now())).unwrap_or(false)
+    }
+
+    pub(crate) fn finish_trial(&self, version: u64, worker: NodeId) {
+        self.if_avoiding(version, |failures| failures.finish_trial(worker.0));
+    }
+
+    fn if_avoiding<T>(&self, version: u64, work: impl FnOnce(&mut VersionFailures) -> T) -> Option<T> {
+        if self.avoiding.load(Relaxed) & filter_bit(version) == 0 {
+            return None;
+        }
+        self.table.lock().versions.get_mut(&version).map(|tracked| work(&mut tracked.failures))
+    }
+
+    /// See [`VersionFailures::record`].
+    pub(crate) fn record(
+        &self,
+        version: u64,
+        target: &CallTarget,
+        call: FinishedCall,
+        serving: &[u64],
+        backoff: Backoff,
+    ) -> bool {
+        let mut table = self.table.lock();
+        let mut has_changed = table.sweep(call.now);
+        if call.failure.is_some() && !table.versions.contains_key(&version) {
+            table.insert(version, target);
+            has_changed = true;
+        }
+
+        let mut is_newly_avoided = false;
+        if let Some(tracked) = table.versions.get_mut(&version) {
+            is_newly_avoided = tracked.failures.record(call, serving, backoff);
+            if is_newly_avoided || tracked.avoids_any {
+                let avoids_any = tracked.failures.avoids_any();
+                has_changed |= std::mem::replace(&mut tracked.avoids_any, avoids_any) != avoids_any;
             }
         }
-    }
-
-    /// Counts a call that ran and failed. Returns whether enough have failed in a row to exclude the version.
-    pub(crate) fn record_failed_call(&self, version: u64, config: &Config) -> bool {
-        self.change(version, |failures| {
-            failures.failed_calls = (failures.failed_calls + 1) % config.ejection_failures.max(1);
-            failures.failed_calls == 0
-        })
-    }
-
-    /// Excludes the version, each time for longer. Returns false if it was excluded already.
-    pub(crate) fn exclude(&self, version: u64, config: &Config) -> bool {
-        self.change(version, |failures| failures.exclude(Instant::now(), config))
-    }
-
-    fn change(&self, version: u64, change: impl FnOnce(&mut VersionFailures) -> bool) -> bool {
-        let mut failures = self.failures.lock();
-        if failures.len() >= MAX_VERSIONS {
-            failures.clear();
-            self.filter.store(0, Ordering::Relaxed);
+        if has_changed {
+            let avoiding = table.versions.iter().filter(|(_, tracked)| tracked.avoids_any);
+            self.avoiding.store(avoiding.fold(0, |bits, (version, _)| bits | filter_bit(*version)), Relaxed);
+            self.tracked.store(table.versions.keys().fold(0, |bits, version| bits | filter_bit(*version)), Relaxed);
         }
-        self.filter.fetch_or(filter_bit(version), Ordering::Relaxed);
-        change(failures.entry(version).or_default())
+        is_newly_avoided
+    }
+
+    /// The workers that are avoided because a version fails there and not elsewhere, for the versions that `is_current`.
+    pub(crate) fn report(&self, now: u64, is_current: impl Fn(&CallTarget) -> bool) -> Vec<AvoidedWorker> {
+        let table = self.table.lock();
+        let mut report = Vec::new();
+        for TrackedVersion { target, failures, .. } in table.versions.values().filter(|found| is_current(&found.target))
+        {
+            for (worker, failure) in failures.proven_outliers(now.saturating_sub(REPORT_MICROS)) {
+                report.push(AvoidedWorker {
+                    worker: NodeId(worker),
+                    function: target.function.clone(),
+                    reason: describe_failure(failure).to_owned(),
+                });
+            }
+        }
+        report.sort_unstable();
+        report.dedup();
+        report.truncate(MAX_REPORTED);
+        report
+    }
+}
+
+impl VersionTable {
+    fn insert(&mut self, version: u64, target: &CallTarget) {
+        if self.versions.len() >= MAX_VERSIONS
+            && let Some((&oldest, _)) = self.versions.iter().min_by_key(|(_, tracked)| tracked.failures.last_call_at())
+        {
+            self.versions.remove(&oldest);
+        }
+        let tracked =
+            TrackedVersion { target: target.clone(), failures: VersionFailures::default(), avoids_any: false };
+        self.versions.insert(version, tracked);
+    }
+
+    /// Forgets the versions that have recovered or are not called any more, if that is due. Returns whether it was.
+    fn sweep(&mut self, now: u64) -> bool {
+        let is_due = now >= self.swept_at + SWEEP_INTERVAL_MICROS;
+        if is_due {
+            self.swept_at = now;
+            self.versions.retain(|_, TrackedVersion { failures, .. }| {
+                !failures.is_obsolete() && now < failures.last_call_at() + MAX_IDLE_MICROS
+            });
+        }
+        is_due
+    }
+}
+
+pub(crate) const fn describe_failure(failure: Failure) -> &'static str {
+    match failure {
+        Failure::Error => "calls fail there",
+        Failure::Timeout => "calls time out there",
+        Failure::Overdue => "calls hang there until their clients leave",
+        Failure::CannotStart => "it does not start there",
+        Failure::Behind => "its catalog is behind",
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use onrush_types::{FunctionName, Revision, VersionNumber};
 
     use super::*;
+    use crate::{Config, policy::PolicyParams};
 
-    #[tokio::test(start_paused = true)]
-    async fn an_exclusion_concerns_one_version_and_doubles_until_a_call_succeeds() {
-        let config = Config::default();
-        let health = VersionHealth::default();
-        for seconds in [1, 2, 4] {
-            assert!(health.exclude(7, &config) && !health.exclude(7, &config));
-            tokio::time::advance(Duration::from_millis(seconds * 1_000 - 1)).await;
-            assert!(health.is_excluded(7) && !health.is_excluded(7 + 64));
-            tokio::time::advance(Duration::from_millis(1)).await;
-            assert!(!health.is_excluded(7));
-        }
-        health.exclude(7, &config);
-        health.record_success(7);
-        assert!(!health.is_excluded(7) && !health.may_contain(7));
+    fn record(health: &VersionHealth, version: u64, failure: Option<Failure>, now: u64) {
+        let function = FunctionName::new("default".parse().unwrap(), "f".parse().unwrap());
+        let target = CallTarget::new(function, VersionNumber(1), Revision(0));
+        let call = FinishedCall { worker: 1, failure, is_trial: false, now };
+        health.record(version, &target, call, &[1, 2], PolicyParams::from(&Config::default()).backoff);
     }
 
     #[test]
-    fn a_success_resets_the_count_of_failed_calls() {
-        let config = Config::default();
+    fn a_version_is_tracked_from_its_first_failure_until_long_after_its_last() {
         let health = VersionHealth::default();
-        let fail = |calls| (0..calls).filter(|_| health.record_failed_call(7, &config)).count();
-        assert_eq!(fail(4), 0);
-        health.record_success(7);
-        assert_eq!((fail(4), fail(1)), (0, 1));
+        record(&health, 7, None, 0);
+        assert!(!health.is_tracked(7));
+        record(&health, 7, Some(Failure::CannotStart), 0);
+        assert_eq!((health.avoided(7, 0).len(), health.avoided(7 + 64, 0).len()), (1, 0));
+        (0..2_000).for_each(|second| record(&health, 7, None, second * 1_000_000));
+        assert!(!health.is_tracked(7));
+    }
+
+    #[test]
+    fn a_full_table_forgets_the_version_with_the_oldest_call() {
+        let health = VersionHealth::default();
+        (0..=MAX_VERSIONS as u64).for_each(|version| record(&health, version, Some(Failure::CannotStart), version));
+        assert_eq!((health.avoided(0, 2_000).len(), health.avoided(1, 2_000).len()), (0, 1));
     }
 }

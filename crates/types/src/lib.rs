@@ -57,7 +57,7 @@ pub use self::{
     isolation::IsolationLayer,
     label::{Label, LabelError},
     log::{LogLine, LogStream},
-    member_report::{MemberReport, ReplicaReport, STALL_WARNING, Stall},
+    member_report::{AvoidedWorker, MemberReport, ReplicaReport, STALL_WARNING, Stall},
     membership_target::MembershipTarget,
     millis::to_millis,
     name::{ACME_NAMESPACE, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Qualifier, RefError},

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::NodeId;
+use crate::{FunctionName, NodeId};
 
 /// What one replica knows about its Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -46,6 +46,21 @@ pub struct MemberReport {
     pub clock_offset_ms: i64,
     /// The node's tasks that make no progress.
     pub stalls: Vec<Stall>,
+    /// The workers that the node's router avoids.
+    pub avoided_workers: Vec<AvoidedWorker>,
+    /// Whether the node's gossip gets answers only over TCP.
+    pub is_udp_blocked: bool,
+}
+
+/// A worker that gets few calls of a function, because they fail more often there than on other workers.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AvoidedWorker {
+    /// The node.
+    pub worker: NodeId,
+    /// The function whose calls avoid it.
+    pub function: FunctionName,
+    /// How its calls fail, such as "calls time out there".
+    pub reason: String,
 }
 
 /// The prefix of the warnings of a status that describe a [`Stall`].

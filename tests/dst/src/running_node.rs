@@ -160,7 +160,7 @@ impl LocalNode for RunningNode {
             is_draining: self.is_draining(),
             running_calls: u64::from(self.worker.in_flight()).max(self.queue.attempts_in_flight() as u64),
             clock_offset_ms: self.clock.deviation_ms(),
-            stalls: Vec::new(),
+            ..MemberReport::default()
         }
     }
 

@@ -1,11 +1,14 @@
 //! Operations on nodes and on the cluster as a whole.
 
+mod avoided_workers; // warnings about workers on which functions fail
+
 use std::sync::Arc;
 
 use onrush_acme::CertificateStatus;
 use onrush_catalog::{Catalog, ClusterHealth, ClusterStatus, Command, HealthAge, KeyRotation, NodeRecord};
 use onrush_types::{Code, Label, NodeId, RequestId, Revision};
 
+use self::avoided_workers::describe_avoided;
 use super::Change;
 use crate::{
     Api, ApiError, Operation,
@@ -36,7 +39,13 @@ impl Api {
     /// The state of the cluster, with what all nodes report of their replicas and copies.
     pub(crate) async fn status_with_health(&self) -> Result<ClusterReport, ApiError> {
         let report = self.brief_status()?;
-        Ok(ClusterReport { health: Some(self.parts.control.health(HealthAge::Recent).await), ..report })
+        let access = self.read_access();
+        let mut health = self.parts.control.health(HealthAge::Recent).await;
+
+        let catalog = self.parts.store.watch().borrow().clone();
+        let visible = health.avoided_workers.iter().filter(|avoided| access.includes(&avoided.function.namespace));
+        health.warnings.extend(describe_avoided(visible, |node| Some(catalog.nodes.get(&node)?.name.to_string())));
+        Ok(ClusterReport { health: Some(health), ..report })
     }
 
     /// Changes the number of voters.

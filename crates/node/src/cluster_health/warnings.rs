@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use onrush_catalog::{Catalog, ClusterHealth, MIN_REPLICAS, storage_nodes};
-use onrush_types::{ClusterView, NodeId};
+use onrush_types::{ClusterView, MemberReport, NodeId};
 
 use crate::store_guard::voters_with_low_disk;
 
@@ -58,6 +58,18 @@ fn check_disks(view: &ClusterView, voters: &BTreeSet<NodeId>) -> Option<String> 
         format!(
             "the disk is almost full on {}. Unless most voters have space, keys, objects and calls accept only \
              deletes: free space, or enlarge the disk",
+            names.join(", ")
+        )
+    })
+}
+
+/// Members that gossip only over TCP, from the reports and the names of their nodes.
+pub(super) fn check_udp<'a>(reports: impl Iterator<Item = (&'a str, &'a MemberReport)>) -> Option<String> {
+    let names: Vec<_> = reports.filter(|(_, report)| report.is_udp_blocked).map(|(name, _)| name).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "UDP is blocked on {}, so gossip uses TCP, where a busy node may look dead. Open the peer port for UDP, in \
+             both directions",
             names.join(", ")
         )
     })

@@ -94,6 +94,28 @@ pub fn choose_probed(
     comparison.best.map(|cost| cost.index)
 }
 
+/// Weighs failures against load: returns `chosen`, unless calls wait there for so long that one of the `avoided` nodes
+/// is better. These are given with their shares of failed calls.
+pub fn choose_despite_failures(
+    candidates: &impl Candidates,
+    model: &LatencyModel,
+    params: &PolicyParams,
+    call: CallContext,
+    chosen: usize,
+    avoided: impl Iterator<Item = (usize, f64)>,
+) -> usize {
+    /// A failed call is as bad as a wait of this many microseconds, or of ten calls if that is longer.
+    const FAILURE_COST: f64 = 1e6;
+    let costs = CostModel { model, params, call };
+    let failure_cost = FAILURE_COST.max(10.0 * costs.service_time());
+    let weigh = |(index, share): (usize, f64)| {
+        let failures_per_success = share / (1.0 - share).max(f64::EPSILON);
+        (index, costs.remote_cost(index, &candidates.candidate(index)).total + failures_per_success * failure_cost)
+    };
+    let weighed = [(chosen, 0.0)].into_iter().chain(avoided).map(weigh);
+    weighed.min_by(|(_, left), (_, right)| left.total_cmp(right)).map_or(chosen, |(index, _)| index)
+}
+
 fn log_cost(candidates: &impl Candidates, cost: CallCost) {
     tracing::debug!(
         node = candidates.node_id(cost.index),

@@ -86,6 +86,20 @@ impl LatencyModel {
         f64::from(mean)
     }
 
+    /// After what time a call of this function has taken far longer than usual.
+    pub fn overdue_after(&self, function: u64) -> f64 {
+        /// A shorter wait may be a pause of a healthy node.
+        const MIN_WAIT: f64 = 250e3;
+        /// For a function of which no call has succeeded yet.
+        const UNKNOWN_WAIT: f64 = 2e6;
+        let entry = self.entry(function);
+        if entry.calls.load(Relaxed) == 0 {
+            return UNKNOWN_WAIT;
+        }
+        let (usual, mean) = unpack(entry.usual_and_mean.load(Relaxed));
+        f64::from((8.0 * usual.exp()).max(2.0 * mean)).max(MIN_WAIT)
+    }
+
     /// Busy calls of other gateways for each slot of a node, on average.
     pub fn background_load(&self) -> f64 {
         f64::from_bits(self.background_load.load(Relaxed))

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use onrush_types::Backoff;
+
 use crate::config::Config;
 
 /// See [`Config`] for the meaning of each field.
@@ -19,6 +21,7 @@ pub struct PolicyParams {
     pub probe_fraction: f64,
     pub slow_start: u64,
     pub warm_bound: f64,
+    pub backoff: Backoff,
 }
 
 impl From<&Config> for PolicyParams {
@@ -35,6 +38,7 @@ impl From<&Config> for PolicyParams {
             probe_fraction: f64::from(config.probe_percent) / 100.0,
             slow_start: u64::try_from(config.slow_start.as_micros()).unwrap_or(u64::MAX),
             warm_bound: f64::from(config.warm_bound_percent.max(100)) / 100.0,
+            backoff: Backoff { initial: config.ejection, max: config.ejection_max },
         }
     }
 }

@@ -10,7 +10,7 @@ use super::Router;
 use crate::{
     endpoints::Endpoints,
     node_handle::{NodeHandle, to_reported_load},
-    policy::{self, CallContext, Candidate, Candidates, NodeChoice, SampledNodes},
+    policy::{self, AvoidedNode, CallContext, Candidate, Candidates, NodeChoice, SampledNodes},
 };
 
 /// The load of this node is read again when it is this old, in microseconds, or when the node is nearly full.
@@ -24,13 +24,38 @@ struct CallCandidates<'a> {
     /// The hash of the target.
     function: u64,
     tried: &'a [NodeId],
-    /// Whether nodes on which the version fails are allowed too.
-    allows_excluded: bool,
+    /// The nodes on which the version fails.
+    avoided: Vec<AvoidedNode>,
     /// The concurrency cap of the function, if it is so low that not every node has a share.
     low_cap: Option<u32>,
     /// Set if the function runs as processes, so its calls should go where some are warm.
     calls_per_process: Option<u32>,
     now: u64,
+}
+
+impl CallCandidates<'_> {
+    /// Whether the call could go to this node if the version did not fail there.
+    fn is_usable(&self, index: usize) -> bool {
+        let node = &self.endpoints.list[index].node;
+        !self.tried.contains(&node.id)
+            && !node.is_ejected()
+            && self.low_cap.is_none_or(|cap| self.endpoints.has_share(index, &self.target.function, cap))
+    }
+
+    /// The chosen node, or an avoided one if the chosen node is very busy.
+    fn weigh_failures(&self, chosen: usize) -> Arc<NodeHandle> {
+        if self.avoided.is_empty() {
+            return Arc::clone(&self.endpoints.list[chosen].node);
+        }
+        let avoided = self.avoided.iter().filter_map(|avoided| {
+            let index = self.endpoints.index_of(NodeId(avoided.worker))?;
+            self.is_usable(index).then_some((index, avoided.share))
+        });
+        let Router { model, params, .. } = self.router;
+        let call = CallContext { function: self.function, now: self.now, may_probe: false };
+        let index = policy::choose_despite_failures(self, model, params, call, chosen, avoided);
+        Arc::clone(&self.endpoints.list[index].node)
+    }
 }
 
 impl Candidates for CallCandidates<'_> {
@@ -52,11 +77,7 @@ impl Candidates for CallCandidates<'_> {
     }
 
     fn is_allowed(&self, index: usize) -> bool {
-        let node = &self.endpoints.list[index].node;
-        !self.tried.contains(&node.id)
-            && !node.is_ejected()
-            && (self.allows_excluded || !node.versions.is_excluded(self.function))
-            && self.low_cap.is_none_or(|cap| self.endpoints.has_share(index, &self.target.function, cap))
+        self.is_usable(index) && self.avoided.iter().all(|avoided| avoided.worker != self.node_id(index))
     }
 
     fn sample(&self, random: u64) -> Option<usize> {
@@ -118,7 +139,7 @@ impl Router {
             None => policy::choose_node(&candidates, model, params, call, &mut || self.entropy.next_u64()),
         };
         match choice {
-            NodeChoice::Send(index) => FirstChoice::Node(Some(Arc::clone(&endpoints.list[index].node))),
+            NodeChoice::Send(index) => FirstChoice::Node(Some(candidates.weigh_failures(index))),
             NodeChoice::Probe(nodes) => FirstChoice::Probe { endpoints: Arc::clone(&endpoints), nodes },
             NodeChoice::NoCandidate => FirstChoice::Node(self.last_resort(candidates)),
         }
@@ -143,7 +164,7 @@ impl Router {
             NodeChoice::Probe(_) | NodeChoice::NoCandidate => None,
         });
         match index {
-            Some(index) => Some(Arc::clone(&endpoints.list[index].node)),
+            Some(index) => Some(candidates.weigh_failures(index)),
             None => self.last_resort(candidates),
         }
     }
@@ -157,18 +178,20 @@ impl Router {
         let function = endpoints.catalog.functions.get(&target.function);
         let version = function.and_then(|function| function.versions.get(&target.version));
         let cap = function.and_then(|function| function.cap_of(version));
+        let hash = hash_target(target);
+        let now = self.micros_since_start(Instant::now());
         CallCandidates {
             router: self,
             endpoints,
             target,
-            function: hash_target(target),
+            function: hash,
             tried,
-            allows_excluded: false,
+            avoided: self.versions.avoided(hash, now),
             low_cap: cap.filter(|cap| usize::try_from(*cap).is_ok_and(|cap| cap < endpoints.list.len())),
             calls_per_process: version
                 .filter(|version| version.spec.has_processes())
                 .map(|version| calls_per_process(&version.spec)),
-            now: self.micros_since_start(Instant::now()),
+            now,
         }
     }
 
@@ -176,8 +199,7 @@ impl Router {
     pub(super) fn has_share(&self, target: &CallTarget, node: NodeId) -> bool {
         let endpoints = self.endpoints();
         let candidates = self.candidates(&endpoints, target, &[]);
-        let index = endpoints.list.iter().position(|endpoint| endpoint.node.id == node);
-        index.is_some_and(|index| candidates.is_allowed(index))
+        endpoints.index_of(node).is_some_and(|index| candidates.is_allowed(index))
     }
 
     /// Microseconds since this router was created.
@@ -185,9 +207,9 @@ impl Router {
         u64::try_from(now.saturating_duration_since(self.started_at).as_micros()).unwrap_or(u64::MAX)
     }
 
-    fn last_resort(&self, candidates: CallCandidates<'_>) -> Option<Arc<NodeHandle>> {
+    fn last_resort(&self, mut candidates: CallCandidates<'_>) -> Option<Arc<NodeHandle>> {
         let CallCandidates { endpoints, tried, function, low_cap, now, .. } = candidates;
-        let candidates = CallCandidates { allows_excluded: true, ..candidates };
+        candidates.avoided.clear();
         let call = CallContext { function, now, may_probe: false };
         let choice = policy::choose_node(&candidates, &self.model, &self.params, call, &mut || self.entropy.next_u64());
         if let NodeChoice::Send(index) = choice {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use onrush_catalog::owner_of;
 use onrush_invoke::{CallTarget, SharingOptions, SharingScope};
 use onrush_types::NodeId;
+use tokio::time::Instant;
 
 use super::{Router, choose_node::hash_target};
 use crate::node_handle::NodeHandle;
@@ -31,11 +32,11 @@ impl Router {
         let endpoints = self.endpoints();
         let function = endpoints.catalog.functions.get(&target.function);
         let cap = function.and_then(|function| function.cap_of(function.versions.get(&target.version)));
-        let version = hash_target(target);
+        let avoided = self.versions.avoided(hash_target(target), self.micros_since_start(Instant::now()));
         let is_allowed = |index: usize, node: &NodeHandle| {
             !tried.contains(&node.id)
                 && !node.is_ejected()
-                && !node.versions.is_excluded(version)
+                && avoided.iter().all(|avoided| avoided.worker != node.id.0)
                 && cap.is_none_or(|cap| endpoints.has_share(index, &target.function, cap))
         };
         let nodes = endpoints.list.iter().map(|endpoint| &endpoint.node);

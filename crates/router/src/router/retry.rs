@@ -23,6 +23,8 @@ pub(super) struct CallHistory {
     /// The number of the next attempt, from 1.
     pub(super) attempt: u8,
     pub(super) tried: Vec<NodeId>,
+    /// The workers that have failed the call before the caller retried it, the most recent first.
+    failed_before: Vec<NodeId>,
     /// Nodes that could not be reached.
     failed_connects: u32,
     /// Nodes that have refused the call because they have not prepared its version.
@@ -33,10 +35,11 @@ pub(super) struct CallHistory {
 }
 
 impl CallHistory {
-    pub(super) fn new(attempt: u8) -> Self {
+    pub(super) fn new(attempt: u8, failed_before: Vec<NodeId>) -> Self {
         Self {
             attempt,
             tried: Vec::new(),
+            failed_before,
             failed_connects: 0,
             not_ready: 0,
             failed_starts: 0,
@@ -57,6 +60,23 @@ impl CallHistory {
 }
 
 impl Router {
+    /// The node for the next attempt: one that has not failed the call, or else the one that did so longest ago.
+    pub(super) async fn choose_next_node(
+        &self,
+        sharing: Option<&SharingOptions>,
+        target: &CallTarget,
+        history: &CallHistory,
+    ) -> Option<Arc<NodeHandle>> {
+        for recent in (1..=history.failed_before.len()).rev() {
+            let skipped = [&history.tried[..], &history.failed_before[..recent]].concat();
+            let node = self.choose_node_for(sharing, target, &skipped).await;
+            if let Some(node) = node.filter(|node| self.has_share(target, node.id)) {
+                return Some(node);
+            }
+        }
+        self.choose_node_for(sharing, target, &history.tried).await
+    }
+
     /// The next node for a call that `node` has refused because the version is not ready there. The call was not
     /// attempted, so this does not use the retry budget. Without another node, the call returns to `node` and waits
     /// there.
@@ -68,7 +88,7 @@ impl Router {
         history: &mut CallHistory,
     ) -> Arc<NodeHandle> {
         self.metrics.not_ready.increment(1);
-        let next = self.choose_node_for(sharing, target, &history.tried).await;
+        let next = self.choose_next_node(sharing, target, history).await;
         match next.filter(|next| self.has_share(target, next.id)) {
             Some(next) => {
                 history.not_ready += 1;

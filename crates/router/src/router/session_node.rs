@@ -5,8 +5,9 @@ use std::sync::Arc;
 use http::HeaderMap;
 use onrush_invoke::{CallTarget, SessionAffinity, SessionRoute, SharingOptions};
 use onrush_types::mix_bits;
+use tokio::time::Instant;
 
-use super::{Router, choose_node::hash_target};
+use super::{Router, choose_node::hash_target, retry::CallHistory};
 use crate::node_handle::NodeHandle;
 
 /// The node for the first attempt of a call.
@@ -23,15 +24,18 @@ impl Router {
         sharing: Option<&SharingOptions>,
         target: &CallTarget,
         headers: &HeaderMap,
+        history: &CallHistory,
     ) -> Option<FirstNode> {
         match self.session_node(target, headers) {
             Some(node) => Some(FirstNode { node, has_session: true }),
-            None => self.choose_node_for(sharing, target, &[]).await.map(|node| FirstNode { node, has_session: false }),
+            None => {
+                Some(FirstNode { node: self.choose_next_node(sharing, target, history).await?, has_session: false })
+            }
         }
     }
 
-    /// None if the call has no session, or its node serves no calls any more. Load and ejection do not count, because
-    /// another node does not have the session.
+    /// None if the call has no session, or its node serves no calls any more. Load, failures and ejection do not count,
+    /// because another node does not have the session.
     fn session_node(&self, target: &CallTarget, headers: &HeaderMap) -> Option<Arc<NodeHandle>> {
         let endpoints = self.endpoints();
         if endpoints.list.len() < 2 {
@@ -43,7 +47,6 @@ impl Router {
         let route = SessionAffinity { affinity, function: &target.function }.route(headers)?;
 
         let cap = function.cap_of(Some(version));
-        let hash = hash_target(target);
         let mut nodes = endpoints.list.iter().enumerate().filter_map(|(index, endpoint)| {
             let has_share = cap.is_none_or(|cap| endpoints.has_share(index, &target.function, cap));
             has_share.then_some(&endpoint.node)
@@ -51,7 +54,9 @@ impl Router {
         match route {
             SessionRoute::Process(route) => nodes.find(|node| node.id == route.node).cloned(),
             SessionRoute::Key(key) => {
-                let working = nodes.filter(|node| !node.versions.is_excluded(hash));
+                let mut unable = self.versions.avoided(hash_target(target), self.micros_since_start(Instant::now()));
+                unable.retain(|avoided| avoided.cannot_run);
+                let working = nodes.filter(|node| unable.iter().all(|unable| unable.worker != node.id.0));
                 working.max_by_key(|node| mix_bits(key ^ mix_bits(node.id.0))).cloned()
             }
         }

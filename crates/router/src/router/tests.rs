@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 
 mod broken_nodes;
+mod failing_workers;
 
 /// What a node does with calls.
 #[derive(Clone)]
@@ -392,8 +393,10 @@ async fn a_node_that_loses_calls_is_ejected_after_five_of_them() {
     cluster.nodes[0].set(overloaded());
     cluster.nodes[1].set(Behavior::Fail(lost()));
     let mut lost = 0;
-    for _ in 0..200 {
-        lost += usize::from(cluster.call(Body::from("x")).await.is_err_and(|error| error.code == Code::OutcomeUnknown));
+    // Of different versions, so that none of them avoids the node by itself.
+    for version in (0..200).map(VersionNumber) {
+        let call = Invocation { target: CallTarget { version, ..target() }, ..call(Body::from("x")) };
+        lost += usize::from(cluster.router.invoke(call).await.is_err_and(|error| error.code == Code::OutcomeUnknown));
         tokio::time::advance(Duration::from_millis(4)).await;
     }
     assert_eq!((lost, cluster.calls()[1]), (5, 5));

@@ -55,7 +55,7 @@ async fn a_version_that_starts_nowhere_fails_with_its_reason_and_one_attempt_per
 async fn a_node_on_which_calls_fail_fast_does_not_attract_them() {
     let cluster = cluster(3, true, Config::default());
     cluster.nodes[0].set(Behavior::Fail(InvokeError::function(Code::FunctionFailed, "trap")));
-    assert_eq!(count_failures(&cluster, 20).await, 5);
+    assert_eq!(count_failures(&cluster, 20).await, 4);
 }
 
 #[tokio::test(start_paused = true)]
