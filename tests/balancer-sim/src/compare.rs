@@ -1,6 +1,7 @@
 //! Runs scenarios under several policies and writes tables and plots.
 
 use crate::{
+    failures::report_failures,
     markdown::{MarkdownTable, format_value},
     plot::{LinePlot, PlottedLine, render_svg},
     policies::PolicyKind,
@@ -415,6 +416,7 @@ pub fn report(effort: Effort) -> anyhow::Result<Vec<(String, String)>> {
         text.push_str(&section);
         files.push((format!("{}.svg", case.name), svg));
     }
+    text.push_str(&report_failures(effort));
     files.push(("comparison.md".to_owned(), text));
     Ok(files)
 }

@@ -70,6 +70,7 @@ struct SimulatedCall {
     gateway: u32,
     node: u32,
     is_measured: bool,
+    has_failed: bool,
     arrived: u64,
     sent: u64,
     reached: u64,
@@ -131,7 +132,7 @@ struct Simulation<'a, P> {
     probes: Slab<Probe>,
     /// Draws arrivals and service times: the same ones for every policy under the same seed.
     workload_rng: Pcg64Mcg,
-    /// Draws for the policy.
+    /// Draws for the policy, and for what depends on its choices.
     policy_rng: Pcg64Mcg,
     stats: RunStats,
     arrived_calls: u64,
@@ -236,6 +237,7 @@ impl<P: BalancingPolicy> Simulation<'_, P> {
             gateway,
             node: 0,
             is_measured,
+            has_failed: false,
             arrived: self.cluster.now,
             sent: 0,
             reached: 0,
@@ -341,7 +343,10 @@ impl<P: BalancingPolicy> Simulation<'_, P> {
     fn start(&mut self, key: u32) {
         let call = self.calls.get_mut(key);
         call.started = self.cluster.now;
-        let work = call.work + self.cluster.take_other_work(call.node as usize);
+        let failures = self.scenario.failures;
+        call.has_failed = (call.node as usize) < failures.nodes && self.policy_rng.random_bool(failures.share);
+        let work = if call.has_failed { call.work / 100 } else { call.work };
+        let work = work + self.cluster.take_other_work(call.node as usize);
         let service_time = (work as f64 * self.cluster.time_factor(call.node as usize)) as u64;
         self.schedule(service_time.max(1), EventKind::CallCompletes, key);
     }
@@ -368,9 +373,11 @@ impl<P: BalancingPolicy> Simulation<'_, P> {
             report: call.report,
             latency: now - call.sent,
             completed_at: now,
+            has_failed: call.has_failed,
         };
         self.policy.on_reply(call.gateway as usize, &completed);
         if call.is_measured {
+            self.stats.failed += u64::from(call.has_failed);
             self.stats.record(now - call.arrived, call.started - call.reached);
         }
     }

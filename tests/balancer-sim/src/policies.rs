@@ -33,6 +33,8 @@ pub struct CompletedCall {
     pub latency: u64,
     /// Nanoseconds since the start.
     pub completed_at: u64,
+    /// Whether its node has failed it.
+    pub has_failed: bool,
 }
 
 /// Chooses nodes for the calls of all gateways. An implementation keeps the state of each gateway apart.
@@ -90,6 +92,7 @@ pub enum PolicyKind {
     Onrush,
     OnrushWithoutProbes,
     OnrushWithoutSpeeds,
+    OnrushWithoutFailures,
 }
 
 impl PolicyKind {
@@ -122,6 +125,7 @@ impl PolicyKind {
             Self::Onrush => "Onrush",
             Self::OnrushWithoutProbes => "Onrush without probes",
             Self::OnrushWithoutSpeeds => "Onrush without speeds",
+            Self::OnrushWithoutFailures => "Onrush without failures",
         }
     }
 
@@ -143,6 +147,7 @@ impl PolicyKind {
                 run(scenario, OnrushPolicy::new(scenario, |config| config.probe_percent = 0), seed)
             }
             Self::OnrushWithoutSpeeds => run(scenario, OnrushPolicy::without_speeds(scenario), seed),
+            Self::OnrushWithoutFailures => run(scenario, OnrushPolicy::without_failures(scenario), seed),
         }
     }
 }

@@ -64,6 +64,15 @@ pub struct Slowdown {
     pub duration: Option<f64>,
 }
 
+/// Nodes that fail calls, in a hundredth of the time that the calls would take.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub struct Failures {
+    /// How many nodes, from the first on.
+    pub nodes: usize,
+    /// The fraction of their calls that fails.
+    pub share: f64,
+}
+
 /// A cluster, its load, and how long it is observed.
 #[derive(Debug, Clone)]
 pub struct Scenario {
@@ -93,6 +102,8 @@ pub struct Scenario {
     pub report_age: f64,
     /// Nodes that become slow.
     pub slowdown: Option<Slowdown>,
+    /// Nodes that fail calls.
+    pub failures: Failures,
     /// Measured calls.
     pub calls: u64,
     /// Calls before the measurement begins.
@@ -116,6 +127,7 @@ impl Scenario {
             rtt: 300e-6,
             report_age: 0.0,
             slowdown: None,
+            failures: Failures::default(),
             calls,
             warm_up: calls / 3,
         }

@@ -20,6 +20,8 @@ pub struct RunStats {
     waited_calls: u64,
     /// Calls that ran on another node than the one where they arrived.
     pub forwarded: u64,
+    /// Calls that their node has failed.
+    pub failed: u64,
     /// Load probes that were sent.
     pub probes: u64,
     /// Traffic over time; empty without a slowdown.
@@ -38,6 +40,7 @@ impl RunStats {
             total_wait: 0.0,
             waited_calls: 0,
             forwarded: 0,
+            failed: 0,
             probes: 0,
             slices: Vec::new(),
         }
@@ -53,6 +56,11 @@ impl RunStats {
     /// The number of measured calls.
     pub fn calls(&self) -> u64 {
         self.latency.len()
+    }
+
+    /// The fraction of the calls that has failed.
+    pub fn failed_per_call(&self) -> f64 {
+        self.failed as f64 / self.calls().max(1) as f64
     }
 
     /// Mean latency, from arrival to reply.

@@ -1,7 +1,7 @@
 //! Small versions of what `./x sim` runs in full.
 
 use onrush_balancer_sim::{
-    ArrivalProcess, Scenario, ServiceDistribution, Slowdown,
+    ArrivalProcess, Failures, Scenario, ServiceDistribution, Slowdown,
     compare::{p99_ratio_to_shortest_queue, slowdown_response},
     policies::PolicyKind,
     validate::mean_response,
@@ -103,5 +103,27 @@ fn a_recovered_node_regains_traffic_within_a_second() {
         let response = slowdown_response(&scenario, PolicyKind::Onrush, seed);
         assert!(response.while_slow < 0.15 * response.before, "{} of {}", response.while_slow, response.before);
         assert!(response.recovery_time.is_some_and(|seconds| seconds <= 1.0), "{:?}", response.recovery_time);
+    }
+}
+
+#[test]
+fn a_node_that_fails_calls_does_not_attract_them() {
+    for (nodes, failing, share) in [(3, 1, 1.0), (3, 1, 1.0 / 3.0), (30, 3, 1.0)] {
+        let failures = Failures { nodes: failing, share };
+        let scenario = Scenario { nodes, failures, warm_up: 0, ..Scenario::new(0.5, 50e-3, 40_000) };
+        let failed = |policy: PolicyKind| policy.run(&scenario, 1).failed_per_call();
+        let (with, without) = (failed(PolicyKind::Onrush), failed(PolicyKind::OnrushWithoutFailures));
+        assert!(with < 0.02 && without > 0.1, "{failures:?}: {with}, and {without} without the rule");
+    }
+}
+
+#[test]
+fn failures_on_all_nodes_leave_the_latency_as_it_is() {
+    for share in [0.01, 0.1, 0.5] {
+        let failures = Failures { nodes: 10, share };
+        let scenario = Scenario { nodes: 10, failures, ..Scenario::new(0.9, 10e-3, 40_000) };
+        let p99 = |policy: PolicyKind| policy.run(&scenario, 1).latency_quantile(0.99);
+        let ratio = p99(PolicyKind::Onrush) / p99(PolicyKind::OnrushWithoutFailures);
+        assert!(ratio < 1.15, "{share}: {ratio}");
     }
 }
