@@ -59,16 +59,17 @@ impl Gateway {
     pub fn room_report_sink(&self) -> impl Fn(NodeId, &[u8]) + Send + Sync + use<> {
         let rooms = match &self.functions {
             ServedFunctions::Cluster(cluster) => {
-                Some((cluster.routes.table.subscribe(), Arc::clone(&cluster.routes.context.tickets.clock)))
+                let me = cluster.routes.view.borrow().me;
+                Some((me, cluster.routes.table.subscribe(), Arc::clone(&cluster.routes.context.tickets.clock)))
             }
             ServedFunctions::Standalone(_) => None,
         };
         move |sender: NodeId, message: &[u8]| {
-            let Some((tables, clock)) = &rooms else { return };
+            let Some((me, tables, clock)) = &rooms else { return };
             let table = tables.borrow().clone();
             for (name, report) in serde_json::from_slice::<Vec<(String, QueueReport)>>(message).unwrap_or_default() {
                 if let Some(room) = table.waiting_rooms.by_name().get(&name) {
-                    room.lock_queue().receive(sender.0, report, clock.now_ms());
+                    room.lock_queue().receive(me.0, sender.0, report, clock.now_ms());
                 }
             }
         }

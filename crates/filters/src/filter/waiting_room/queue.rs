@@ -3,7 +3,7 @@
 mod counts; // how many tickets wait
 mod credit; // whose turn it is
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -34,15 +34,25 @@ pub struct QueueReport {
     demand: u64,
     /// Slots in ascending order, with their counts.
     counts: Vec<(u64, AgingCount)>,
+    /// The gateways whose reports it gets. Missing from gateways before cluster version 11.
+    hears: Option<BTreeSet<u64>>,
 }
 
 #[derive(Debug)]
 struct PeerReport {
     report: QueueReport,
     received_ms: u64,
+    /// The gateways that only the sender or only this gateway hears, and since when.
+    disputed: BTreeMap<u64, u64>,
 }
 
 impl PeerReport {
+    /// Whether the sender sees the same queue. One that misses a gateway also spends that gateway's part of the credit,
+    /// and would leave none for the clients of a gateway that counts both.
+    fn shares_queue(&self) -> bool {
+        self.disputed.values().all(|since_ms| since_ms.abs_diff(self.received_ms) < STALE_MS)
+    }
+
     /// The counts that have not expired on the sender by now, whether it still runs or not.
     fn current_counts(&self, now_ms: u64) -> impl Iterator<Item = (u64, i64)> {
         let age_s = (self.report.at_ms % 1_000 + now_ms.saturating_sub(self.received_ms)) / 1_000;
@@ -109,16 +119,39 @@ impl TicketQueue {
         (position, ((position as f64 - self.round.budget) / rate).ceil().max(1.0) as u64)
     }
 
-    /// Receives the report of another gateway.
-    pub fn receive(&mut self, gateway: u64, report: QueueReport, now_ms: u64) {
+    /// Receives the report of another gateway. `me` is the id of this one.
+    pub fn receive(&mut self, me: u64, gateway: u64, report: QueueReport, now_ms: u64) {
         let run = (gateway, report.started_ms);
-        let previous = self.peers.get(&run).map(|peer| &peer.report);
-        if previous.is_some_and(|previous| previous.at_ms >= report.at_ms) {
+        let previous = self.peers.get(&run);
+        if previous.is_some_and(|previous| previous.report.at_ms >= report.at_ms) {
             return;
         }
-        let since_previous = previous.and_then(|previous| report.admitted.checked_sub(previous.admitted));
-        self.credit.spend(since_previous.unwrap_or(report.newly_admitted));
-        self.peers.insert(run, PeerReport { report, received_ms: now_ms });
+        let since_previous = previous.and_then(|previous| report.admitted.checked_sub(previous.report.admitted));
+        let admitted = since_previous.unwrap_or(report.newly_admitted);
+
+        let since_ms = |other| previous.and_then(|previous| previous.disputed.get(&other)).copied().unwrap_or(now_ms);
+        let disputed = self.find_disputed(me, gateway, &report).into_iter().map(|other| (other, since_ms(other)));
+        let peer = PeerReport { disputed: disputed.collect(), report, received_ms: now_ms };
+        if peer.shares_queue() {
+            self.credit.spend(admitted);
+        }
+        self.peers.insert(run, peer);
+    }
+
+    /// The gateways that only the sender of a report hears, or only this gateway.
+    fn find_disputed(&self, me: u64, sender: u64, report: &QueueReport) -> Vec<u64> {
+        let Some(theirs) = &report.hears else { return Vec::new() };
+        let mut own = self.heard_gateways();
+        own.remove(&sender);
+        // An idle gateway sends no reports that the other could miss.
+        if self.was_active || theirs.contains(&me) {
+            own.insert(me);
+        }
+        own.symmetric_difference(theirs).copied().collect()
+    }
+
+    fn heard_gateways(&self) -> BTreeSet<u64> {
+        self.peers.keys().map(|(gateway, _)| *gateway).collect()
     }
 
     /// Starts the next round. Returns the report for the other gateways, unless the queue is idle.
@@ -128,14 +161,17 @@ impl TicketQueue {
         self.counts.expire(now_ms);
         self.peers.retain(|_, peer| peer.received_ms.abs_diff(now_ms) < STALE_MS);
         self.replays.expire(now_ms);
-        let totals = self.counts.sum_with(self.peers.values().flat_map(|peer| peer.current_counts(now_ms)));
+        let peers: Vec<_> = self.peers.values().filter(|peer| peer.shares_queue()).collect();
+        let totals = self.counts.sum_with(peers.iter().flat_map(|peer| peer.current_counts(now_ms)));
 
         let waiting = if now_ms < room.opens_ms { 0 } else { totals.count_before(u64::MAX) };
         let elapsed_ms = self.ticked_ms.replace(now_ms).map(|last_ms| now_ms.saturating_sub(last_ms));
-        self.credit.earn(room.rate(), elapsed_ms, waiting, gateways);
+        // The gateways with another queue keep their part of the rate.
+        let rate = room.rate() * (peers.len() + 1) as f64 / (self.peers.len() + 1) as f64;
+        self.credit.earn(rate, elapsed_ms, waiting, gateways);
 
         // The demand before this tick, because the reports of the others are as old.
-        let others: f64 = self.peers.values().map(|peer| peer.report.demand as f64).sum();
+        let others: f64 = peers.iter().map(|peer| peer.report.demand as f64).sum();
         let share = (self.demand as f64 + 1.0) / (self.demand as f64 + others + f64::from(gateways.max(1)));
         let ended = std::mem::replace(&mut self.round, TickRound::new(totals, &self.credit, share));
         self.demand = self.demand * 3 / 4 + ended.contended * 4;
@@ -150,6 +186,7 @@ impl TicketQueue {
             newly_admitted: ended.admitted,
             demand: self.demand,
             counts: self.counts.summarize(now_ms),
+            hears: Some(self.heard_gateways()),
         })
     }
 }

@@ -33,6 +33,8 @@ struct Scenario {
     leaving: u64,
     /// The first gateway is away during this time, and then starts empty.
     outage_ms: std::ops::Range<u64>,
+    /// Senders and receivers whose reports are all lost.
+    broken_links: &'static [(usize, usize)],
 }
 
 /// Times count from the start.
@@ -90,7 +92,7 @@ impl Simulation {
         let elapsed_ms = step as u64 * STEP_MS;
         let gateways = self.queues.len();
         for (sender, receiver, report) in std::mem::take(&mut self.reports[step]) {
-            self.queues[receiver].receive(sender as u64, report, START_MS + elapsed_ms);
+            self.queues[receiver].receive(receiver as u64, sender as u64, report, START_MS + elapsed_ms);
         }
         if self.scenario.outage_ms.contains(&elapsed_ms) {
             self.queues[0] = TicketQueue::resumed();
@@ -103,7 +105,7 @@ impl Simulation {
                 continue;
             };
             for receiver in (0..gateways).filter(|receiver| *receiver != sender) {
-                if self.random.below(100) >= 5 {
+                if self.random.below(100) >= 5 && !self.scenario.broken_links.contains(&(sender, receiver)) {
                     self.reports[step + 1 + self.random.below(3) as usize].push((sender, receiver, report.clone()));
                 }
             }
@@ -225,4 +227,21 @@ fn arrivals_before_the_opening_are_shuffled_and_precede_later_ones() {
     assert!(mean_ms(&early[..500]).abs_diff(mean_ms(&early[1_000..])) < 5_000);
     let last_early_ms = early.iter().map(|(_, at_ms)| *at_ms).max().unwrap();
     assert!(late.iter().all(|(_, at_ms)| at_ms + 5_000 >= last_early_ms));
+}
+
+#[test]
+fn the_clients_of_every_gateway_get_their_turn_if_some_reports_never_arrive() {
+    let cases: [(usize, &'static [(usize, usize)]); 4] =
+        [(2, &[(1, 0)]), (3, &[(1, 0)]), (3, &[(0, 1), (1, 0)]), (4, &[(1, 0), (2, 0), (3, 0)])];
+    for (gateways, broken_links) in cases {
+        let crowd = Scenario { gateways, clients: 6_000, arrival_ms: 60_000, ..Scenario::default() };
+        let admissions =
+            Simulation::run(json!({ "new-users": "20/s" }), Scenario { is_sticky: true, broken_links, ..crowd }, 1);
+        // With all reports, the clients of the first 10 s are admitted within 50 s.
+        let early =
+            admissions.iter().filter(|(arrived_ms, admitted_ms)| *arrived_ms < 10_000 && *admitted_ms < 120_000);
+        assert_eq!(early.count(), 1_000, "{broken_links:?}");
+        let admitted = admissions.iter().filter(|(_, admitted_ms)| *admitted_ms < 60_000).count();
+        assert!(admitted <= 2 * 20 * 60, "{broken_links:?}: {admitted}");
+    }
 }
