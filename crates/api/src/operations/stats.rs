@@ -142,14 +142,15 @@ impl Api {
         reports.values().flat_map(|report| &report.backlogs).find(|backlog| backlog.name == *function)?.drain
     }
 
-    /// The failures of the newest versions of the selected functions.
+    /// The failures of the newest versions of the selected functions, on workers.
     fn start_failures(&self, reports: &Reports, is_selected: impl Fn(&FunctionName) -> bool) -> Vec<StartFailureView> {
         let catalog = self.parts.store.watch().borrow().clone();
         let all =
             reports.iter().flat_map(|(id, report)| report.start_failures.iter().map(move |failure| (id, failure)));
-        let current = all.filter(|(_, failure)| {
+        let is_worker = |id: &NodeId| catalog.nodes.get(id).is_none_or(|node| node.roles.worker);
+        let current = all.filter(|(id, failure)| {
             let newest = catalog.functions.get(&failure.function).map(|function| function.latest.number);
-            newest == Some(failure.version) && is_selected(&failure.function)
+            newest == Some(failure.version) && is_selected(&failure.function) && is_worker(id)
         });
         let views = current.take(LISTED_FAILURES).map(|(id, failure)| StartFailureView {
             function: failure.function.to_string(),

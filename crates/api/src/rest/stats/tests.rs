@@ -214,4 +214,8 @@ async fn start_failures_of_newest_versions_are_listed() {
     assert_eq!((listed.as_array().unwrap().len(), &listed[0]["why"]), (1, &json!("no python3")));
     let (_, described) = ask(&bench, "GET", "/v1/namespaces/default/functions/app", None).await;
     assert_eq!(serde_json::from_str::<Value>(&described).unwrap()["start_failures"][0]["why"], "no python3");
+
+    let roles = onrush_types::Roles { worker: false, ..onrush_types::Roles::default() };
+    commit(&bench, Command::UpdateNode { node: NodeId(1), peer: "127.0.0.1:7071".to_owned(), roles }).await;
+    assert_eq!(stats(&bench, "", None).await["start_failures"], json!([]), "the node runs no functions");
 }
