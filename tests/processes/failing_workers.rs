@@ -53,14 +53,16 @@ async fn calls_and_retries_leave_a_worker_that_cannot_reach_a_service_and_the_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_that_was_paused_keeps_its_workers() {
+async fn a_gateway_that_has_just_started_or_was_paused_finds_its_workers() {
     let mut cluster = Cluster::start(EXE, 1).await;
     cluster.deploy(0, "hello", "hello", &[]).await;
     let gateway = cluster.launch_new("edge", &["--roles", "gateway"]);
-    cluster.start_all().await;
+    cluster.members[gateway].running().ready(TIMEOUT).await;
+    assert_eq!(cluster.call(gateway, "/function/hello").await.unwrap().0, 200, "even before gossip has a verdict");
+    let is_dead = |status: &Value| status["nodes"].as_array().unwrap().iter().any(|node| node["alive"] == false);
+    cluster.status_until(0, "the gateway to count as alive", TIMEOUT, |status| !is_dead(status)).await;
 
     cluster.members[gateway].running().signal(Signal::STOP);
-    let is_dead = |status: &Value| status["nodes"].as_array().unwrap().iter().any(|node| node["alive"] == false);
     cluster.status_until(0, "the gateway to count as dead", TIMEOUT, is_dead).await;
     cluster.members[gateway].running().signal(Signal::CONT);
 

@@ -1,19 +1,27 @@
 //! This node's share of a function's concurrency cap, which is divided over the nodes that serve calls.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
-use onrush_catalog::share_of_cap;
-use onrush_types::NodeId;
+use onrush_catalog::{Catalog, serving, share_of_cap};
+use onrush_types::{ClusterView, NodeId};
 use parking_lot::RwLock;
+use tokio::time::Instant;
 
 use crate::version_cache::CachedVersion;
+
+/// How long gossip may take after a start to show the nodes that are alive. Until then, they may have all shares.
+const DISCOVERY_TIME: Duration = Duration::from_secs(4);
 
 /// The nodes that caps are divided over.
 pub(crate) struct ServingNodes {
     me: NodeId,
+    started_at: Instant,
     current: RwLock<NodeSet>,
 }
 
@@ -21,6 +29,8 @@ struct NodeSet {
     /// Begins at 1 and changes when all shares have to be computed anew. 0 until the nodes are known.
     generation: u32,
     nodes: Arc<[NodeId]>,
+    /// The catalog has other workers, and gossip shows no other node.
+    is_isolated: bool,
 }
 
 impl NodeSet {
@@ -31,11 +41,15 @@ impl NodeSet {
 
 impl ServingNodes {
     pub(crate) fn new(me: NodeId) -> Self {
-        Self { me, current: RwLock::new(NodeSet { generation: 0, nodes: Arc::from([]) }) }
+        let current = RwLock::new(NodeSet { generation: 0, nodes: Arc::from([]), is_isolated: false });
+        Self { me, started_at: Instant::now(), current }
     }
 
-    pub(crate) fn update(&self, nodes: Vec<NodeId>) {
+    pub(crate) fn update(&self, view: &ClusterView, catalog: &Catalog) {
+        let nodes = serving(view, catalog);
+        let has_other_workers = catalog.nodes.values().any(|node| node.roles.worker && node.id != self.me);
         let mut current = self.current.write();
+        current.is_isolated = has_other_workers && view.alive().all(|node| node.id == self.me);
         if *current.nodes != *nodes || current.generation == 0 {
             current.nodes = nodes.into();
             current.next_generation();
@@ -51,6 +65,9 @@ impl ServingNodes {
     pub(crate) fn share_of(&self, version: &CachedVersion) -> usize {
         // The cap is read under the lock: a share of an old cap is then cached for the generation before the change.
         let current = self.current.read();
+        if current.is_isolated && self.started_at.elapsed() < DISCOVERY_TIME {
+            return 0;
+        }
         let share = version.cap_share.get_or_compute(current.generation, || {
             let Some(cap) = version.concurrency_cap() else { return u32::MAX };
             let function = &version.definition.function;
@@ -58,7 +75,7 @@ impl ServingNodes {
                 return share_of_cap(cap, function, &current.nodes, self.me);
             }
             // A draining node does not count as serving, but calls that still reach it have the same share as before;
-            // and until gossip has shown any node, this one is alone.
+            // and if gossip shows no node, this one is alone.
             let mut with_me = current.nodes.to_vec();
             with_me.push(self.me);
             with_me.sort_unstable();

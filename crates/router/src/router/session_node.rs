@@ -1,14 +1,18 @@
-//! Calls of a session go to the node that has its process.
+//! The node for the first attempt of a call. Calls of a session go to the node that has its process.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use http::HeaderMap;
+use onrush_catalog::serves;
 use onrush_invoke::{CallTarget, SessionAffinity, SessionRoute, SharingOptions};
 use onrush_types::mix_bits;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{Router, choose_node::hash_target, retry::CallHistory};
 use crate::node_handle::NodeHandle;
+
+/// How long gossip may take after a start to show the nodes that are alive.
+const DISCOVERY_TIME: Duration = Duration::from_secs(4);
 
 /// The node for the first attempt of a call.
 pub(super) struct FirstNode {
@@ -26,11 +30,25 @@ impl Router {
         headers: &HeaderMap,
         history: &CallHistory,
     ) -> Option<FirstNode> {
+        if self.endpoints().list.is_empty() {
+            // Boxed, because it would enlarge the future of all calls.
+            Box::pin(self.discover_workers()).await;
+        }
         match self.session_node(target, headers) {
             Some(node) => Some(FirstNode { node, has_session: true }),
             None => {
                 Some(FirstNode { node: self.choose_next_node(sharing, target, history).await?, has_session: false })
             }
+        }
+    }
+
+    /// Waits until gossip shows a worker, if this node has started too recently to know that the others are dead.
+    async fn discover_workers(&self) {
+        let catalog = self.watch.catalog.borrow().clone();
+        if self.local.is_none() && catalog.nodes.values().any(|node| node.roles.worker && node.id != self.me) {
+            let mut view = self.watch.view.clone();
+            let found = view.wait_for(|view| view.nodes.values().any(|node| serves(node, &catalog)));
+            drop(timeout_at(self.started_at + DISCOVERY_TIME, found).await);
         }
     }
 

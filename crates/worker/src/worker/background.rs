@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use onrush_catalog::{Catalog, serving};
+use onrush_catalog::Catalog;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -113,6 +113,6 @@ impl Worker {
     }
 
     pub(super) fn refresh_nodes(&self) {
-        self.serving_nodes.update(serving(&self.view.borrow(), &self.catalog.borrow()));
+        self.serving_nodes.update(&self.view.borrow(), &self.catalog.borrow());
     }
 }

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 
 mod busy_node;
+mod cap_share;
 mod demand;
 mod deploys;
 mod prefetch;
