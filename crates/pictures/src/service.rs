@@ -1,5 +1,6 @@
 //! Answers requests for pictures on the node where they arrive: from its memory, or with a job for the source's owner.
 
+mod caching; // what the headers of a source say about caching
 mod open_source; // fetches the source of a URL as its client would
 mod response; // a variant as a response
 mod url_request; // the steps of /cdn-cgi/image/
@@ -53,7 +54,7 @@ pub struct ServiceParts {
 /// Answers `/cdn-cgi/image/` and the binding.
 pub struct PictureService {
     parts: ServiceParts,
-    /// By their URL and `etag`, so that their content is not read again.
+    /// Those that are the same for all clients, by their URL and `etag`, so that their content is not read again.
     sources: Cache<blake3::Hash, Arc<KnownSource>>,
     reads: Flights<Result<OpenSource, PictureError>>,
     /// By their source's content, so that none is found without it.

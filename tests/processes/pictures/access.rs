@@ -56,6 +56,10 @@ async fn check_functions(site: &Site) {
     assert_eq!(avatar("bob").await.png_size(), (10, 30));
     assert_eq!(site.get("f=png/avatar").await.status, 404);
 
+    let redirected = send(site.variant(0, "f=png/moved?to=/avatar").header("cookie", "bob")).await.success();
+    assert_eq!(redirected.header("cache-control"), "private, max-age=0");
+    assert!(redirected.header("vary").contains("cookie"), "{:?}", redirected.headers);
+
     // The function answers conditional requests without looking for the photo.
     let variant = site.get("w=5/hasty/ada").await.success();
     send(site.request(0, Method::DELETE, "/photos/ada")).await.success();

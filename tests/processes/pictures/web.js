@@ -37,12 +37,19 @@ async function route(request, env, ctx) {
     case "GET secret":
       return photo(env, id, { "cache-control": "private" });
     case "GET avatar":
-      // Each user's picture is at its first version.
-      return photo(env, request.headers.get("cookie") ?? "none", { "cache-control": "private", etag: '"1"' });
+      // All users' rows are from one import.
+      return photo(env, request.headers.get("cookie") ?? "none", {
+        "cache-control": "private",
+        vary: "cookie",
+        etag: '"2027-01-06T05:50:00.000Z"',
+      });
     case "GET hasty":
       return request.headers.has("if-none-match") ? new Response(null, { status: 304 }) : photo(env, id, {});
     case "GET moved":
-      return new Response(null, { status: 302, headers: { location: searchParams.get("to") ?? pathname } });
+      return new Response(null, {
+        status: 302,
+        headers: { location: searchParams.get("to") ?? pathname, "cache-control": "public, max-age=600" },
+      });
     case "GET card":
       return card(env, id, searchParams.get("title"));
     case "POST info":

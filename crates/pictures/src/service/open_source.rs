@@ -8,17 +8,21 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::{
     HeaderMap, Request, Response, StatusCode, Uri,
-    header::{ACCEPT, CACHE_CONTROL, ETAG, LOCATION, USER_AGENT, VARY},
+    header::{ACCEPT, CACHE_CONTROL, LOCATION, USER_AGENT, VARY},
 };
 use http_body_util::BodyExt as _;
 use onrush_cache::{CacheSubject, PurgeMark};
 use onrush_egress::{host_and_port, root_cause};
 use onrush_invoke::{Body, BodyError, announced_length};
+use onrush_store_api::SignedObjects;
 use onrush_types::{Code, EgressRule, FunctionName};
 use tokio::time::Instant;
 use url::Url;
 
-use super::{PictureService, UrlRequest, response::directive};
+use super::{
+    PictureService, UrlRequest,
+    caching::{directive, is_private, is_same_for_all, restrict, strong_tag},
+};
 use crate::{
     error::{PictureError, Refusal, internal},
     flights::hash_fields,
@@ -27,9 +31,6 @@ use crate::{
 };
 
 const MAX_REDIRECTS: usize = 3;
-
-/// An `etag` of this length, with its quotes, is taken for a hash of the content.
-const MIN_HASH_TAG_BYTES: usize = 24;
 
 /// How long a remote source is used without asking its host, if that does not say; and at most.
 const DEFAULT_REMOTE_AGE: Duration = Duration::from_secs(300);
@@ -49,7 +50,8 @@ pub(super) struct OpenSource {
     pub(super) known: Arc<KnownSource>,
     /// `None` if the source was recognised without it.
     pub(super) content: Option<Bytes>,
-    /// Of the first response, which is the one for the URL that the client has named.
+    /// Of the first response, which is the one for the URL that the client has named, with the strictest caching of
+    /// all responses.
     pub(super) headers: HeaderMap,
 }
 
@@ -73,26 +75,29 @@ impl PictureService {
         reading: Reading,
     ) -> Result<Opened, PictureError> {
         let mut url = url.clone();
-        let mut first_headers = None;
+        let mut chain = None;
         for _ in 0..=MAX_REDIRECTS {
             check_source(&url)?;
             let Some(target) = local_target(&url, request.authority) else {
                 let source = self.open_remote(request, &url, reading).await?;
-                return Ok(Opened::Source(OpenSource { headers: first_headers.unwrap_or(source.headers), ..source }));
+                return Ok(Opened::Source(OpenSource { headers: extend_chain(chain, source.headers), ..source }));
             };
 
             let mark = self.parts.purges.mark(&request.function.namespace);
-            let response = request.site.get(target).await;
+            let mut response = request.site.get(target).await;
             if response.status().as_u16() >= 400 {
+                if let Some(redirects) = &chain {
+                    restrict(response.headers_mut(), redirects);
+                }
                 return Ok(Opened::Refused(response));
             }
             let (head, body) = response.into_parts();
             if head.status == StatusCode::OK {
                 let source = self.open_local(request, &url, &head.headers, body, mark, reading).await?;
-                return Ok(Opened::Source(OpenSource { headers: first_headers.unwrap_or(head.headers), ..source }));
+                return Ok(Opened::Source(OpenSource { headers: extend_chain(chain, head.headers), ..source }));
             }
             url = follow(&url, head.status, &head.headers)?;
-            first_headers.get_or_insert(head.headers);
+            chain = Some(extend_chain(chain, head.headers));
         }
         Err(too_many_redirects().into())
     }
@@ -113,7 +118,7 @@ impl PictureService {
             let known = Arc::new(KnownSource { id: SourceId::of(&content).await?, subject, mark, remote: None });
             Ok(OpenSource { known, content: Some(content), headers: HeaderMap::new() })
         };
-        let Some(tag) = reliable_tag(headers) else { return read.await };
+        let Some(tag) = reliable_tag(url, headers) else { return read.await };
         let key = source_key(request, url, tag);
         if let Some(source) = self.recall(key, reading) {
             return Ok(source);
@@ -170,12 +175,18 @@ impl PictureService {
         let mark = self.parts.purges.mark(namespace);
         let subject = CacheSubject::new(&request.function.name).with_url(url.as_str());
         let _permit = self.parts.reader.admit_download(namespace).await;
+        let mut chain = None;
+        let mut age = MAX_REMOTE_AGE;
         for _ in 0..=MAX_REDIRECTS {
             check_source(&url)?;
             let get = Request::get(check_listed(request, &url)?).header(ACCEPT, "image/*");
             let get = get.header(USER_AGENT, "onrush-pictures").body(String::new()).map_err(internal)?;
             let response = self.parts.http.request(get).await;
             let (head, body) = response.map_err(|error| unreachable_source(&url, &root_cause(&error)))?.into_parts();
+            let caching = head.headers.iter().filter(|(name, _)| *name == CACHE_CONTROL || *name == VARY);
+            let caching = caching.map(|(name, value)| (name.clone(), value.clone())).collect();
+            age = age.min(remote_age(&caching));
+            let headers = extend_chain(chain.take(), caching);
             match head.status {
                 StatusCode::OK => {}
                 StatusCode::NOT_FOUND | StatusCode::GONE => {
@@ -183,6 +194,7 @@ impl PictureService {
                 }
                 status if status.is_redirection() => {
                     url = follow(&url, status, &head.headers)?;
+                    chain = Some(headers);
                     continue;
                 }
                 status => return Err(unreachable_source(&url, &status).into()),
@@ -190,9 +202,7 @@ impl PictureService {
 
             let body = Body::stream(body.map_err(|error| BodyError::new(Code::Unavailable, error.to_string())));
             let content = self.parts.reader.read(namespace, body, announced_length(&head.headers)).await?;
-            let controls = head.headers.get_all(CACHE_CONTROL).iter().map(|value| (CACHE_CONTROL, value.clone()));
-            let headers: HeaderMap = controls.collect();
-            let remote = Some((Instant::now() + remote_age(&headers), headers.clone()));
+            let remote = Some((Instant::now() + age, headers.clone()));
             let known = Arc::new(KnownSource { id: SourceId::of(&content).await?, subject, mark, remote });
             return Ok(OpenSource { known, content: Some(content), headers });
         }
@@ -205,28 +215,28 @@ fn source_key(request: UrlRequest<'_>, url: &Url, tag: &[u8]) -> blake3::Hash {
     hash_fields(&[namespace.as_str().as_bytes(), name.as_str().as_bytes(), url.as_str().as_bytes(), tag])
 }
 
-/// An `etag` that stands for the same content for all clients. A private one such as `"1"` may count the versions of
-/// each client's own picture.
-fn reliable_tag(headers: &HeaderMap) -> Option<&[u8]> {
-    let tag = headers.get(ETAG)?.as_bytes();
-    let is_public = directive(headers, "public").is_some() && !varies_by_client(headers) && !tag.is_empty();
-    (is_public || tag.len() >= MIN_HASH_TAG_BYTES).then_some(tag)
+/// An `etag` that stands for the same content for all clients. A function may derive its own from anything, such as the
+/// time of each client's row, or send the hash of an object with a copy that it has altered for this client.
+fn reliable_tag<'h>(url: &Url, headers: &'h HeaderMap) -> Option<&'h [u8]> {
+    // The gateway answers these itself, with the object's hash.
+    let is_signed = url.as_str().parse().is_ok_and(|uri| SignedObjects::is_signed(&uri));
+    strong_tag(headers).filter(|_| is_signed || is_same_for_all(headers))
 }
 
-fn varies_by_client(headers: &HeaderMap) -> bool {
-    let names = headers.get_all(VARY).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-    let is_the_same_for_all =
-        |name: &[u8]| [&b"accept"[..], b"accept-encoding"].iter().any(|n| name.eq_ignore_ascii_case(n));
-    !names.map(<[u8]>::trim_ascii).all(is_the_same_for_all)
+/// The headers of the chain's first response, restricted by the next one.
+fn extend_chain(chain: Option<HeaderMap>, next: HeaderMap) -> HeaderMap {
+    let Some(mut headers) = chain else { return next };
+    restrict(&mut headers, &next);
+    headers
 }
 
 fn remote_age(headers: &HeaderMap) -> Duration {
-    if ["no-store", "no-cache", "private"].iter().any(|name| directive(headers, name).is_some()) {
+    if is_private(headers) || directive(headers, "no-cache").is_some() {
         return Duration::ZERO;
     }
     let seconds = directive(headers, "s-maxage").or_else(|| directive(headers, "max-age"));
     let age = seconds.map(|seconds| Duration::from_secs(seconds.parse().unwrap_or(0)));
-    age.unwrap_or(DEFAULT_REMOTE_AGE).min(MAX_REMOTE_AGE)
+    age.unwrap_or(DEFAULT_REMOTE_AGE)
 }
 
 /// The URL for the client, if `remote` lists its host.

@@ -12,6 +12,7 @@ use onrush_invoke::{Body, InvokeError};
 use onrush_store_api::{Selection, Validators};
 use url::Url;
 
+use super::caching::is_private;
 use crate::{error::internal, job::Picture, picture_url::local_target};
 
 /// Applies the request's conditions and range.
@@ -72,17 +73,8 @@ fn add_vary_accept(headers: &mut HeaderMap) -> Result<(), InvokeError> {
 
 /// For `onerror=redirect`. `None` for a remote source, and for a private one, whose metadata is not meant to be seen.
 pub(super) fn redirect_to_source(source: &Url, authority: &Authority, headers: &HeaderMap) -> Option<Response<Body>> {
-    let is_private = ["private", "no-store"].iter().any(|name| directive(headers, name).is_some());
+    let is_private = is_private(headers);
     let target = local_target(source, authority).filter(|target| !is_private && !target.path().starts_with("//"))?;
     let response = Response::builder().status(StatusCode::TEMPORARY_REDIRECT).header(LOCATION, target.to_string());
     response.header(CACHE_CONTROL, "no-store").body(Body::empty()).ok()
-}
-
-/// The value of a directive of `cache-control`; empty if it has none.
-pub(super) fn directive<'h>(headers: &'h HeaderMap, wanted: &str) -> Option<&'h str> {
-    let values = headers.get_all(CACHE_CONTROL).iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).find_map(|directive| {
-        let (name, value) = directive.split_once('=').unwrap_or((directive, ""));
-        name.trim().eq_ignore_ascii_case(wanted).then_some(value.trim())
-    })
 }
