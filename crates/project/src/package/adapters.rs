@@ -8,6 +8,7 @@ use serde_json::json;
 use super::{
     PackageFiles,
     next_build::{NextBuild, STANDALONE, STATIC},
+    package_zip::{FileSource, PackageFile, hash_content},
 };
 use crate::{ProjectError, Report};
 
@@ -65,13 +66,18 @@ impl Adapter {
             let parts = ["public", STATIC].map(|name| (server_folder.join(name), build.project.join(name)));
             sources.extend(parts.into_iter().filter(|(_, source)| source.is_dir()));
         }
-        let mut texts = Vec::from(MODULES.map(|(name, text)| (format!("{FOLDER}/{name}"), text.to_owned())));
+        let texts = Vec::from(MODULES.map(|(name, text)| (format!("{FOLDER}/{name}"), text.to_owned())));
+        let mut package = PackageFiles::combine(path, &sources, texts, report)?;
         if self == Self::Next {
+            let name = format!("{FOLDER}/build.json");
+            package.files.retain(|file| file.name != name);
+            // `BUILD_ID` may be the same for all builds of a project.
+            let digest = hash_content(&package.files)?.to_string();
             let built_at = standalone.unwrap_or_else(|| NextBuild::new(path)).read_time();
-            let build = json!({ "builtAt": built_at, "folder": server_folder.to_string_lossy() });
-            texts.push((format!("{FOLDER}/build.json"), build.to_string()));
+            let build = json!({ "builtAt": built_at, "digest": digest, "folder": server_folder.to_string_lossy() });
+            package.files.insert(0, PackageFile { name, source: FileSource::Text(build.to_string()) });
         }
-        PackageFiles::combine(path, &sources, texts, report)
+        Ok(package)
     }
 }
 
@@ -88,7 +94,7 @@ fn check_command(command: &str, server: &Path) -> Result<(), ProjectError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{package::package_zip::FileSource, test_files::write_file};
+    use crate::test_files::write_file;
 
     #[test]
     fn a_standalone_build_in_a_workspace_gets_its_static_files_beside_its_server() {

@@ -200,6 +200,11 @@ fn write_zip(files: &[PackageFile], context: &ZipContext) -> io::Result<WrittenZ
     Ok(WrittenZip { id: identify(File::open(&path)?)?, path, content_key })
 }
 
+/// The digest of the names and the content of these files.
+pub(super) fn hash_content(files: &[PackageFile]) -> io::Result<Digest> {
+    read_files(files, None)
+}
+
 /// The digest of all that decides the zip's bytes. Adds the files to `zip` in the same pass.
 fn read_files(files: &[PackageFile], mut zip: Option<&mut ZipWriter<BufWriter<File>>>) -> io::Result<Digest> {
     let mut hasher = Sha256::new_with_prefix(format!("content {FORMAT}\0"));

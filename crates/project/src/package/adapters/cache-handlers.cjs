@@ -5,9 +5,9 @@ const { readFileSync } = require("node:fs");
 const { createRequire } = require("node:module");
 const { join } = require("node:path");
 
-const { now, readEntry, readTags, revalidateTags, writeEntry } = require("./store.cjs");
+const { now, readEntry, readTags, revalidateTags, writeEntry, writeTag } = require("./store.cjs");
 
-/** How long an entry is kept, unless it replaces a page of the build, which would otherwise return. */
+/** How long an entry is kept. Those of earlier packages are not deleted sooner, because a rollback uses them again. */
 const MAX_SECONDS = 30 * 24 * 3600;
 
 /** Next.js serves an entry with this time, and renews it. */
@@ -17,6 +17,9 @@ const FOLDER = "next/dist/server/lib/incremental-cache";
 
 /** @param {string} key */
 const toRoute = (key) => key.replace(/(?:\/index)?\/?$/, "") || "/";
+
+/** The tag that keeps a page of the build from returning when its replacement expires. @param {string} key */
+const replacedTag = (key) => `onrush replaced ${key}`;
 
 /** @param {string} folder The folder `.next`. */
 function readBuild(folder) {
@@ -31,7 +34,7 @@ function readBuild(folder) {
   const { routes, dynamicRoutes } = JSON.parse(read("prerender-manifest.json"));
   /** With `dynamicParams = false`, Next.js takes a page without an entry for one that does not exist. */
   const needsEntry = (key) => dynamicRoutes?.[routes[toRoute(key)]?.srcRoute]?.fallback === false;
-  return { id: read("BUILD_ID"), routes, needsEntry, cacheControls };
+  return { routes, needsEntry, cacheControls };
 }
 
 /**
@@ -57,10 +60,12 @@ function definePageCache(loadFileCache, builtAt) {
     /** @param {string} key */
     async get(key, context) {
       this.#askedAt.set(key, now());
-      const entry = (await readEntry(key, build.id)) ?? (await this.#readBuilt(key, context));
+      const stored = await readEntry(key);
+      const entry = stored ?? (await this.#readBuilt(key, context));
       if (!entry) return null;
 
       const ownTags = entry.value?.headers?.["x-next-cache-tags"]?.split(",") ?? [];
+      if (!stored) ownTags.push(replacedTag(key));
       const { expired, stale } = await readTags([...ownTags, ...(context?.tags ?? []), ...(context?.softTags ?? [])]);
       if (expired >= entry.lastModified && !build.needsEntry(key)) return null;
       if (entry.cacheControl) build.cacheControls?.set(toRoute(key), entry.cacheControl);
@@ -77,8 +82,10 @@ function definePageCache(loadFileCache, builtAt) {
     async set(key, value, context) {
       const lastModified = this.#askedAt.get(key) ?? now();
       this.#askedAt.delete(key);
-      const entry = { build: build.id, lastModified, value, cacheControl: context?.cacheControl };
-      await writeEntry(key, entry, Object.hasOwn(build.routes, toRoute(key)) ? undefined : MAX_SECONDS);
+      await writeEntry(key, { lastModified, value, cacheControl: context?.cacheControl }, MAX_SECONDS);
+      if (!Object.hasOwn(build.routes, toRoute(key))) return;
+      // `writeEntry` has reported a store that fails.
+      await writeTag(replacedTag(key), { at: lastModified, until: 0 }).catch(() => {});
     }
 
     /** @param {string | string[]} tags */
@@ -103,7 +110,7 @@ async function writeResult(key, pendingResult) {
   await writeEntry(key, entry, Math.min(result.expire, MAX_SECONDS));
 }
 
-/** The handler for `"use cache"`, whose keys contain the build. */
+/** The handler for `"use cache"`. */
 const functionCache = {
   /** @param {string} key */
   async get(key) {

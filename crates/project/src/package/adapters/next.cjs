@@ -2,18 +2,15 @@
 // see the address that the client asked for.
 
 const { subscribe } = require("node:diagnostics_channel");
-const { readFileSync } = require("node:fs");
 const { createRequire, Module } = require("node:module");
 const { join } = require("node:path");
 const process = require("node:process");
 
 const { definePageCache, functionCache } = require("./cache-handlers.cjs");
-const { pendingRevalidations } = require("./store.cjs");
+const { deployed, pendingRevalidations } = require("./store.cjs");
 require("./origin.cjs");
 
-/** @type {{ builtAt: number, folder: string }} The deploy writes it. `folder` has `.next`, within the package. */
-const build = JSON.parse(readFileSync(join(__dirname, "build.json"), "utf8"));
-const appRequire = createRequire(join(__dirname, "../../..", build.folder, "package.json"));
+const appRequire = createRequire(join(__dirname, "../../..", deployed.folder, "package.json"));
 
 if (!process.env.NEXT_CACHE_STORE || !process.env.ONRUSH_STATE_URL) {
   throw new Error("the cache of Next.js needs a store: list one in `stores`, and name it in NEXT_CACHE_STORE");
@@ -42,7 +39,7 @@ function find(name) {
 }
 
 // A `cacheHandler` of the project takes precedence.
-const PageCache = definePageCache(loadFileCache, build.builtAt);
+const PageCache = definePageCache(loadFileCache, deployed.builtAt);
 Reflect.set(globalThis, Symbol.for("@next/cache-handlers"), { FetchCache: PageCache, DefaultCache: functionCache });
 
 // Next.js 14 does not know that global.

@@ -3,7 +3,9 @@
 
 const { Buffer } = require("node:buffer");
 const { createHash } = require("node:crypto");
+const { readFileSync } = require("node:fs");
 const http = require("node:http");
+const { join } = require("node:path");
 const process = require("node:process");
 const v8 = require("node:v8");
 
@@ -19,11 +21,14 @@ const TAG_TTL = "366d";
 /** Each tag has two keys, and a request may name 100. */
 const TAGS_PER_READ = 50;
 
+/** @type {{ builtAt: number, digest: string, folder: string }} The deploy writes it. `folder` has `.next`. */
+const deployed = JSON.parse(readFileSync(join(__dirname, "build.json"), "utf8"));
+
 // Next.js later replaces `fetch` and `Date.now` with versions that affect the page that is being rendered.
 const now = Date.now;
 const agent = new http.Agent({ keepAlive: true });
 
-/** @typedef {{ lastModified: number, build?: string, value: unknown }} Entry */
+/** @typedef {{ lastModified: number, value: unknown }} Entry */
 
 /** @type {Map<string, { value: unknown, bytes: number }>} The least recently used first. */
 const memory = new Map();
@@ -117,14 +122,12 @@ function parseEntry(bytes) {
   }
 }
 
-/**
- * Builds share their names, so that a deploy leaves nothing behind, but not their entries.
- * @param {string} key
- * @param {string} [build]
- * @returns {Promise<Entry | undefined>}
- */
-async function readEntry(key, build) {
-  const name = nameOf("entries", key);
+/** Each package has its own entries, and all share the tags. @param {string} key */
+const nameOfEntry = (key) => nameOf("entries", `${deployed.digest} ${key}`);
+
+/** @param {string} key @returns {Promise<Entry | undefined>} */
+async function readEntry(key) {
+  const name = nameOfEntry(key);
   /** @returns {KnownEntry | undefined} */
   const findKnown = () => recall(name);
   await tryToRead(async () => {
@@ -134,18 +137,18 @@ async function readEntry(key, build) {
     if (status === 304 && known) rememberEntry(name, known);
     if (status !== 200) return;
     const entry = parseEntry(body);
-    rememberEntry(name, entry && entry.build === build ? { etag, entry, bytes: body.length } : { etag, bytes: 0 });
+    rememberEntry(name, entry ? { etag, entry, bytes: body.length } : { etag, bytes: 0 });
   });
   return findKnown()?.entry;
 }
 
-/** @param {string} key @param {Entry} entry @param {number} [seconds] How long it is kept; by default for ever. */
+/** @param {string} key @param {Entry} entry @param {number} seconds How long it is kept. */
 async function writeEntry(key, entry, seconds) {
-  const name = nameOf("entries", key);
+  const name = nameOfEntry(key);
   const body = v8.serialize(entry);
   rememberEntry(name, { entry, bytes: body.length });
   try {
-    const { etag } = await send("PUT", "objects", `/${name}${seconds ? `?ttl=${Math.ceil(seconds)}` : ""}`, { body });
+    const { etag } = await send("PUT", "objects", `/${name}?ttl=${Math.ceil(seconds)}`, { body });
     rememberEntry(name, { etag, entry, bytes: body.length });
   } catch (error) {
     console.error(`cannot write the cache of Next.js, so other processes will render the page again: ${error}`);
@@ -187,6 +190,13 @@ async function readTags(tags) {
   return times;
 }
 
+/** @param {string} tag @param {Revalidation} revalidation */
+function writeTag(tag, revalidation) {
+  const name = nameOf(revalidation.until ? "stale" : "expired", tag);
+  rememberRevalidation(name, revalidation);
+  return send("PUT", "keys", `/${name}?ttl=${TAG_TTL}`, { body: JSON.stringify(revalidation) });
+}
+
 /**
  * @param {string[]} tags
  * @param {{ expire?: number }} [durations] With them, entries are served for `expire` seconds while they are renewed.
@@ -195,11 +205,7 @@ async function revalidateTags(tags, durations) {
   const at = now();
   const isImmediate = !durations || durations.expire === 0;
   const until = isImmediate ? 0 : Math.min(at + (durations.expire ?? Infinity) * 1000, Number.MAX_SAFE_INTEGER);
-  const writes = tags.map((tag) => {
-    const name = nameOf(isImmediate ? "expired" : "stale", tag);
-    rememberRevalidation(name, { at, until });
-    return send("PUT", "keys", `/${name}?ttl=${TAG_TTL}`, { body: JSON.stringify({ at, until }) });
-  });
+  const writes = tags.map((tag) => writeTag(tag, { at, until }));
   const pending = Promise.allSettled(writes);
   pendingRevalidations.add(pending);
   await pending;
@@ -207,4 +213,4 @@ async function revalidateTags(tags, durations) {
   await Promise.all(writes);
 }
 
-module.exports = { now, pendingRevalidations, readEntry, readTags, revalidateTags, writeEntry };
+module.exports = { deployed, now, pendingRevalidations, readEntry, readTags, revalidateTags, writeEntry, writeTag };
