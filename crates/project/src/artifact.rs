@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     Note, ProjectError, Report,
-    package::{inspection, package_zip::PackageZip},
+    package::{inspection, node_modules, package_zip::PackageZip},
 };
 
 /// Code up to this size is one artifact.
@@ -104,12 +104,13 @@ pub fn bundle_options(engine: Option<ScriptEngine>, rules: &BundleRules, directo
 /// Bundles a JavaScript or TypeScript file with what it imports.
 ///
 /// # Errors
-/// A file is missing or invalid. The message has its name and the line.
+/// A file is missing or invalid, or the installed packages differ from their lock. The message says where.
 pub fn bundle(path: &Path, options: &BundleOptions, report: Report<'_>) -> Result<LocalArtifact, ProjectError> {
     let bundle =
         onrush_js_bundle::bundle(path, options).map_err(|error| ProjectError::bad_request(error.to_string()))?;
     bundle.warnings.iter().for_each(|warning| report(Note::Warning(warning.to_string())));
     inspection::check_imports(path, &bundle.files, report);
+    node_modules::check_for_bundle(path, &bundle.files)?;
     let engine = if bundle.engine == Engine::V8 { ScriptEngine::V8 } else { ScriptEngine::Snapshot };
     let Bundle { bytes, why_v8, files, handlers, variables, optional_variables, origin_fetch, .. } = bundle;
     Ok(LocalArtifact {

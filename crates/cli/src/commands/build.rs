@@ -1,6 +1,7 @@
 //! `build`: runs the manifest's build commands.
 
 use std::{
+    collections::BTreeSet,
     env,
     path::Path,
     process::{Command, Stdio},
@@ -8,7 +9,7 @@ use std::{
 
 use onrush_project::{
     manifest::{Manifest, ManifestFunction},
-    package::python::BuildEnvironment,
+    package::{node_modules, python::BuildEnvironment},
 };
 use onrush_types::{Code, Label, Language, RuntimeKind};
 
@@ -103,6 +104,26 @@ fn add_python_environment(
     }
 }
 
+/// Compares the modules that a build may use with their lock: those of the manifest's directory, of the projects that
+/// contain its results, and of the directories that the command names, as in `cd web`.
+fn check_modules(manifest: &Manifest, name: &Label, function: &ManifestFunction, command: &str) -> Result<(), String> {
+    const TOOLS: [&str; 7] = ["bun", "node", "node_modules", "npm", "npx", "pnpm", "yarn"];
+    let runtime = function.runtime();
+    let is_javascript = matches!(runtime.kind(), RuntimeKind::Js | RuntimeKind::Static)
+        || runtime.managed().is_some_and(|managed| managed.language == Language::Node);
+    let mut names = command.split(|sign: char| !sign.is_alphanumeric() && sign != '_');
+    if !is_javascript && !names.any(|name| TOOLS.contains(&name)) {
+        return Ok(());
+    }
+
+    let source = function.source.ancestors().map(|folder| manifest.directory.join(folder));
+    let named = command.split([' ', ';', '=', '(', '"', '\'']).map(|word| manifest.directory.join(word));
+    let projects = source.chain(named).filter(|folder| folder.join("package.json").is_file());
+    let projects: BTreeSet<_> = projects.chain([manifest.directory.join(".")]).collect();
+    let checked = projects.iter().try_for_each(|project| node_modules::check_for_build(project));
+    checked.map_err(|error| format!("{name}: {error}"))
+}
+
 /// Builds one function. The output of the build goes to standard error, because standard output is for the result.
 pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &ManifestFunction) -> Result<(), CliError> {
     let Some(command) = &function.build else {
@@ -116,6 +137,10 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
         }
         return Ok(());
     };
+    // Any other command may install the modules first, so only its end shows which ones it has used.
+    if command.starts_with(node_modules::IF_NOT_INSTALLED) {
+        check_modules(manifest, name, function, command).map_err(CliError::bad_request)?;
+    }
     output::print_note(format_args!("{name}: {command}"));
     let mut shell = Command::new("sh");
     let python = add_python_environment(&mut shell, manifest, name, function)?;
@@ -126,15 +151,18 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
         .stdout(std::io::stderr())
         .status()
         .map_err(|error| CliError::internal(format!("{name}: cannot run sh: {error}")))?;
+    let modules = check_modules(manifest, name, function, command);
     if !status.success() {
         let hint = match python {
             Some(_) => Some(PYTHON_HINT.to_owned()),
             None => explain_failure(&manifest.directory, command, status.code()),
         };
+        let hint = hint.or_else(|| modules.err());
         let hint = hint.map(|hint| format!("\n{hint}")).unwrap_or_default();
         let why = format!("{name}: the build command failed ({status}): {command}{hint}");
         return Err(CliError::new(Code::BadRequest, why));
     }
+    modules.map_err(CliError::bad_request)?;
     let source = manifest.directory.join(&function.source);
     // A program or a JavaScript project may be a directory.
     if source.is_file() || (function.runtime().kind() != RuntimeKind::Wasm && source.is_dir()) {
@@ -159,6 +187,30 @@ mod tests {
         std::fs::write(home.path().join("README.md"), "").unwrap();
         assert!(explain_failure(home.path(), "componentize-py", Some(127)).unwrap().contains("README.md"));
         assert_eq!(explain_failure(home.path(), "make", Some(2)), None, "the compiler has explained its error");
+    }
+
+    #[test]
+    fn a_build_fails_if_it_has_used_other_modules_than_the_lock_has() {
+        let home = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| std::fs::write(home.path().join(name), text).unwrap();
+        std::fs::create_dir_all(home.path().join("node_modules/a")).unwrap();
+        write("package.json", r#"{"devDependencies": {"a": "2"}}"#);
+        write("package-lock.json", r#"{"packages": {"node_modules/a": {"version": "2.0.0"}}}"#);
+        write("node_modules/a/package.json", r#"{"version": "1.0.0"}"#);
+        write("new.json", r#"{"version": "2.0.0"}"#);
+        let build = |command: &str| {
+            let text = format!("[function.web]\nruntime = 'nodejs'\ncommand = 'node a'\nbuild = {command:?}");
+            let manifest = Manifest::parse(&text, home.path().to_owned()).unwrap();
+            let (name, function) = manifest.select(None).unwrap()[0];
+            build_function(&manifest, name, function).map_err(|error| format!("{error:?}"))
+        };
+
+        assert!(build("[ -d node_modules ] || false && touch built").unwrap_err().contains("a 1.0.0"));
+        assert!(!home.path().join("built").is_file());
+        for command in ["true", "false"] {
+            assert!(build(command).unwrap_err().contains("Run `npm ci`"), "{command}");
+        }
+        build("cp new.json node_modules/a/package.json").unwrap();
     }
 
     #[test]

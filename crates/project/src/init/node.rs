@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::project::{Project, contains_any, is_word, read_text};
 use crate::{
     ProjectError,
-    package::node_modules::{find_lock, list_locks},
+    package::node_modules::{IF_NOT_INSTALLED, find_lock, list_locks},
 };
 
 /// Entries without their extensions, the likeliest first.
@@ -83,7 +83,7 @@ impl<'a> NodePackage<'a> {
         let needs_modules = has_entries("dependencies") || (has_build && has_entries("devDependencies"));
         let install = find_lock(self.directory).map_or("npm install", |lock| lock.install);
         // The manifest must also work in a fresh checkout.
-        let guard = if self.directory.join("node_modules").is_dir() { "[ -d node_modules ] || " } else { "" };
+        let guard = if self.directory.join("node_modules").is_dir() { IF_NOT_INSTALLED } else { "" };
         let install = format!("{guard}{install}");
         let steps = [needs_modules.then_some(install), script.map(|name| format!("npm run {name}"))];
         Some(steps.into_iter().flatten().collect::<Vec<_>>().join(" && ")).filter(|command| !command.is_empty())
