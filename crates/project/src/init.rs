@@ -11,6 +11,7 @@ mod procfile; // the commands `web` and `release`
 mod project; // what a manifest has to say
 mod python; // WSGI and ASGI applications, other servers, and Lambda handlers
 mod recognize; // the order in which the kinds are tried
+mod sessions; // servers whose users must stay on one process
 mod site; // front ends and static files
 mod worker; // projects with a Wrangler file
 mod worker_build; // builds of frameworks for Workers

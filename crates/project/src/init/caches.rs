@@ -15,9 +15,10 @@ const BY_FILE: [(&str, &[&str]); 3] = [
 /// By a package of Node.js. Next.js also rewrites the pages that it revalidates.
 const BY_PACKAGE: [(&str, &str); 2] = [("next", ".next"), ("@babel/register", "node_modules/.cache")];
 
-/// Adds `scratch` to a server that needs it. An image is writable without it.
+/// Adds `scratch` to a server that needs it. In an image, the project is usually the working directory.
 pub(super) fn add_scratch(directory: &Path, project: Project) -> Project {
-    let Some(command) = project.find_text("command") else { return project };
+    let is_image = project.find_text("image").is_some();
+    let Some(command) = project.find_text("command").or(is_image.then_some("")) else { return project };
     let by_file = BY_FILE.iter().filter(|(file, _)| directory.join(file).is_file()).flat_map(|(_, paths)| *paths);
     let mut paths: Vec<String> = by_file.map(ToString::to_string).collect();
 
@@ -26,7 +27,9 @@ pub(super) fn add_scratch(directory: &Path, project: Project) -> Project {
     if project.find_text("source").is_some() {
         return project;
     }
-    if is_node && let Ok(package) = NodePackage::read(directory) {
+    if (is_node || is_image)
+        && let Ok(package) = NodePackage::read(directory)
+    {
         paths.extend(BY_PACKAGE.iter().filter(|(name, _)| package.depends_on(name)).map(|(_, it)| (*it).to_owned()));
     }
     // These commands build at each start.
@@ -55,7 +58,7 @@ mod tests {
             (&[next][..], Some(r#"[".next"]"#)),
             (&[collect, settings], Some(r#"["var/static"]"#)),
             (&rails, Some(r#"["log", "tmp/cache", "tmp/pids", "tmp/sockets"]"#)),
-            (&[next, ("Dockerfile", "")], None),
+            (&[next, ("Dockerfile", "")], Some(r#"[".next"]"#)),
             (&[express, ("uploads/a", ""), ("a.db", "")], None),
             (&[("Procfile", "web: gunicorn shop.wsgi"), settings], None),
         ] {

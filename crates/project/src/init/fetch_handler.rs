@@ -16,6 +16,8 @@ const SIGNS: [&str; 6] = ["fetch", "Response", "hono", "Hono", "itty-router", "w
 
 const DENO_CALL: &str = "Deno.serve(";
 
+const DENO_FILES: [&str; 3] = ["deno.json", "deno.jsonc", "deno.lock"];
+
 /// The file that exports the handler of a program for Deno.
 const DENO_ENTRY: &str = "onrush-entry.js";
 
@@ -44,7 +46,11 @@ pub(super) fn recognize(directory: &Path) -> Option<Project> {
     let has_dependencies = package["dependencies"].as_object().is_some_and(|entries| !entries.is_empty());
     let needs_install = has_dependencies && !directory.join("node_modules").is_dir();
     let project = Project::new("a fetch handler").with("runtime", "js");
-    let project = if read_text(&directory.join(&entry)).contains(DENO_CALL) {
+    let entry_text = read_text(&directory.join(&entry));
+    // Under Deno, module variables outlast a request.
+    let is_for_deno = entry_text.contains("Deno.") || DENO_FILES.iter().any(|name| directory.join(name).is_file());
+    let project = if is_for_deno { project.with("engine", "v8") } else { project };
+    let project = if entry_text.contains(DENO_CALL) {
         let import = Value::from(format!("./{entry}")).to_string();
         let text = include_str!("fetch_handler/deno-entry.js.txt").replace("ENTRY", &import);
         let note = format!("wrote {DENO_ENTRY}, which exports the handler that {entry} passes to Deno.serve");

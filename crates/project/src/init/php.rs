@@ -37,7 +37,7 @@ pub(super) fn recognize(directory: &Path) -> Option<Project> {
     Some(project.with_memory().in_container().with_note(NOTE.to_owned()))
 }
 
-/// PHP's server publishes all files but hidden ones, and ignores `.htaccess`.
+/// PHP's server publishes all files, and ignores `.htaccess`. The nodes refuse only hidden paths.
 fn has_private_files(directory: &Path) -> bool {
     let mut walk = ignore::WalkBuilder::new(directory);
     walk.standard_filters(false).filter_entry(|entry| {

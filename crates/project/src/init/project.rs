@@ -77,6 +77,11 @@ impl Project {
         self.find_text("runtime").is_some_and(|name| name.starts_with("python"))
     }
 
+    /// Whether it is a program with an HTTP server.
+    pub(super) fn is_server(&self) -> bool {
+        self.settings.iter().any(|(key, _)| *key == "container")
+    }
+
     pub(super) fn with_memory(self) -> Self {
         self.with("memory", MEMORY)
     }

@@ -9,7 +9,7 @@ use super::{
     procfile::Procfile,
     project::{Project, read_text},
     python::{PythonSources, requirements_folder},
-    site,
+    sessions, site,
 };
 use crate::{ProjectError, find_dockerfile, manifest::wrangler};
 
@@ -63,7 +63,7 @@ pub(super) fn recognize(directory: &Path) -> Result<Project, ProjectError> {
         // The list decides which server is used.
         project = recognize_kind(directory)?.with_note(format!("wrote requirements.txt, which includes {list}"));
     }
-    Ok(caches::add_scratch(directory, project))
+    Ok(sessions::add_affinity(directory, caches::add_scratch(directory, project)))
 }
 
 /// What says most about how the project starts comes first.

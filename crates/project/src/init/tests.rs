@@ -60,6 +60,8 @@ fn each_kind_of_project_gets_a_valid_manifest() {
         (&[package, ("index.js", "export default new Hono()")], r#"runtime = "nodejs""#),
         (&[("index.js", "addEventListener('fetch', (e) => e.respondWith(a))")], r#"source = "index.js""#),
         (&[("main.ts", "export default {fetch(r){return Response.json(1)}}")], r#"source = "main.ts""#),
+        (&[("main.ts", "Deno.serve(() => new Response())")], r#"engine = "v8""#),
+        (&[("deno.json", "{}"), ("main.ts", "export default { fetch }")], r#"engine = "v8""#),
         (&[("Procfile", "web: ./serve")], "command = \"./serve\"\nhttp = true"),
         (&[("go.mod", ""), ("cmd/api/main.go", "package main")], "go build -o bootstrap ./cmd/api"),
         (&[("htdocs/index.php", "")], "php -d session.save_path=/tmp -S 127.0.0.1:$PORT -t htdocs"),
