@@ -2,6 +2,7 @@
 
 mod entry_points;
 mod life_cycle;
+mod read_only;
 mod registry;
 
 use std::{fs, path::Path};
@@ -98,7 +99,9 @@ async fn an_image_runs_with_its_own_settings_in_a_small_writable_root() {
     let mut cluster = Cluster::start_with(EXE, 1, "process-isolation = \"none\"\n").await;
     let layers = [base, page_layer("one")];
     let archive = saved_image(&web_server(80), &layers);
-    deploy_archive(&cluster, "site", &archive, &["--memory", "32MiB", "--env", "B=own"]).await.success();
+    deploy_archive(&cluster, "site", &archive, &["--memory", "32MiB", "--env", "B=own", "--scratch", "."])
+        .await
+        .success();
     assert_eq!(get(&cluster, 0, "site").await.unwrap(), "one");
 
     let host = cluster.root().display();

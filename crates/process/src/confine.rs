@@ -27,6 +27,7 @@ mod launch; // one process, from its sandbox to the running program
 mod privileges; // how the init process gives them up
 mod probe; // which layers this host supports
 mod protocol; // messages between the node and the init process
+mod read_only_image; // what calls may write in an image; unsafe
 mod sandbox; // what all processes of a version have in common
 mod seccomp;
 mod writable_layer; // the files that a program changes, in memory
@@ -48,6 +49,7 @@ pub use self::{
     egress_addresses::EgressDestination,
     init::run_init,
     launch::{EgressListener, Launch, ProgramHandle, RunningProgram},
+    read_only_image::WritableImagePaths,
     sandbox::{DEPENDENCIES_ROOT, Sandbox, SandboxEngine, SandboxFiles, SandboxImage, TASK_ROOT},
     writable_layer::{WritablePath, WritablePaths},
 };

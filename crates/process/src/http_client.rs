@@ -160,10 +160,12 @@ async fn sweep(idle: Weak<Mutex<IdleConnections>>) {
 }
 
 /// The body of a server's response. Its connection is kept only if it is read to the end.
+#[derive(Default)]
 pub(crate) struct ResponseBody {
     /// What had arrived together with the head.
     first: Option<Result<Frame<Bytes>, hyper::Error>>,
-    rest: Incoming,
+    /// None for an empty body that the node has made itself.
+    rest: Option<Incoming>,
     connection: Option<Box<ClientConnection>>,
     idle: Weak<Mutex<IdleConnections>>,
 }
@@ -171,8 +173,8 @@ pub(crate) struct ResponseBody {
 impl ResponseBody {
     fn new(mut rest: Incoming, connection: Option<Box<ClientConnection>>, idle: Weak<Mutex<IdleConnections>>) -> Self {
         let first = if let Poll::Ready(frame) = poll_once(&mut rest.frame()) { frame } else { None };
-        let mut body = Self { first, rest, connection, idle };
-        if body.rest.is_end_stream() {
+        let mut body = Self { first, rest: Some(rest), connection, idle };
+        if body.has_no_rest() {
             body.keep_connection();
         }
         body
@@ -180,7 +182,11 @@ impl ResponseBody {
 
     /// All of the body, if it has arrived together with the head and is not empty.
     pub(crate) fn as_whole(&self) -> Option<Bytes> {
-        self.first_data().filter(|_| self.rest.is_end_stream()).cloned()
+        self.first_data().filter(|_| self.has_no_rest()).cloned()
+    }
+
+    fn has_no_rest(&self) -> bool {
+        self.rest.as_ref().is_none_or(Incoming::is_end_stream)
     }
 
     fn first_data(&self) -> Option<&Bytes> {
@@ -206,19 +212,21 @@ impl HttpBody for ResponseBody {
             return Poll::Ready(Some(first));
         }
         drive(&mut self.connection, cx);
-        let frame = ready!(Pin::new(&mut self.rest).poll_frame(cx));
-        if frame.is_none() || self.rest.is_end_stream() {
+        let Some(rest) = &mut self.rest else { return Poll::Ready(None) };
+        let frame = ready!(Pin::new(rest).poll_frame(cx));
+        if frame.is_none() || self.has_no_rest() {
             self.keep_connection();
         }
         Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.first.is_none() && self.rest.is_end_stream()
+        self.first.is_none() && self.has_no_rest()
     }
 
     fn size_hint(&self) -> SizeHint {
         let first = self.first_data().map_or(0, |bytes| bytes.len() as u64);
-        self.rest.size_hint().exact().map_or_else(SizeHint::default, |rest| SizeHint::with_exact(first + rest))
+        let rest = self.rest.as_ref().map_or(Some(0), |rest| rest.size_hint().exact());
+        rest.map_or_else(SizeHint::default, |rest| SizeHint::with_exact(first + rest))
     }
 }

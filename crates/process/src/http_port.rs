@@ -6,21 +6,23 @@ use std::{
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicU16, Ordering},
+        atomic::{AtomicBool, AtomicU16, Ordering},
     },
 };
 
 use http::{
-    HeaderName, HeaderValue, Request, Response, Uri,
+    HeaderName, HeaderValue, Request, Response, StatusCode, Uri,
     header::{CONTENT_LENGTH, HOST},
     uri::Scheme,
 };
 use onrush_invoke::Body;
 use onrush_seams::{Entropy as _, OsEntropy};
 use tokio::net::TcpSocket;
+use tokio_util::either::Either;
 
 use crate::{
     confine::ProgramHandle,
+    hidden_paths::is_hidden,
     http_client::{HttpClient, ResponseBody, SendError, ServerKind},
 };
 
@@ -86,6 +88,7 @@ fn is_free(port: u16) -> bool {
 pub(crate) struct HttpPort {
     number: AtomicU16,
     client: HttpClient,
+    refuses_hidden_paths: AtomicBool,
     _reserved: Option<ReservedPort>,
 }
 
@@ -97,7 +100,12 @@ impl HttpPort {
         program: Arc<ProgramHandle>,
         kind: ServerKind,
     ) -> Self {
-        Self { number: AtomicU16::new(port), client: HttpClient::new(program, kind), _reserved: reserved }
+        Self {
+            number: AtomicU16::new(port),
+            client: HttpClient::new(program, kind),
+            refuses_hidden_paths: AtomicBool::new(false),
+            _reserved: reserved,
+        }
     }
 
     pub(crate) fn number(&self) -> u16 {
@@ -109,11 +117,21 @@ impl HttpPort {
         self.number.store(port, Ordering::Relaxed);
     }
 
+    /// For a server that would send its hidden files, before the first call.
+    pub(crate) fn refuse_hidden_paths(&self) {
+        self.refuses_hidden_paths.store(true, Ordering::Relaxed);
+    }
+
     /// Sends a request from a gateway. The server sees the host that the client named.
     pub(crate) fn send(
         &self,
         mut request: Request<Body>,
     ) -> impl Future<Output = Result<Response<ResponseBody>, SendError>> {
+        if self.refuses_hidden_paths.load(Ordering::Relaxed) && is_hidden(request.uri().path()) {
+            let mut response = Response::new(ResponseBody::default());
+            *response.status_mut() = StatusCode::NOT_FOUND;
+            return Either::Left(std::future::ready(Ok(response)));
+        }
         let uri = std::mem::take(request.uri_mut());
         request.headers_mut().entry(HOST).or_insert_with(|| {
             let host = uri.authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok());
@@ -133,7 +151,7 @@ impl HttpPort {
                 uri.into_parts().path_and_query.map(Uri::from).unwrap_or_default()
             }
         };
-        self.client.send(self.number(), request)
+        Either::Right(self.client.send(self.number(), request))
     }
 }
 

@@ -34,7 +34,7 @@ use crate::{
     process_command::{build_command, port_variables},
     process_tree::{ProcessTree, is_alive},
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
-    scratch::{READ_ONLY_HINT, ReadOnlyWatch},
+    scratch::ReadOnlyWatch,
     script::{ScriptPorts, is_out_of_heap},
     server_ports::ServerPorts,
     start_clock::{StartClock, StartCost},
@@ -80,7 +80,7 @@ pub(crate) struct ProcessTemplate {
     /// Set until a start on this node has written no database outside of `scratch`. The node that deploys a version
     /// may be unable to start it.
     pub(crate) needs_file_check: AtomicBool,
-    /// The same as `log`, if the package is read-only.
+    /// The same as `log`, if the package or the image is read-only.
     pub(crate) read_only_watch: Option<Arc<ReadOnlyWatch>>,
     pub(crate) options_tolerance: Arc<OptionsTolerance>,
 }
@@ -191,8 +191,8 @@ impl ProcessInstance {
             template.log_event("the server exited after OPTIONS *; starting it again, and asking for GET / instead");
             started = Self::try_start(template).await;
         }
-        if template.read_only_watch.as_ref().is_some_and(|watch| watch.has_failure_since(started_at)) {
-            started = started.map_err(|why| format!("{why}; {READ_ONLY_HINT}"));
+        if let Some(hint) = template.read_only_watch.as_ref().and_then(|watch| watch.find_hint_since(started_at)) {
+            started = started.map_err(|why| format!("{why}; {hint}"));
         }
         match &started {
             Ok(_) => metrics::record_start(started_at.elapsed()),

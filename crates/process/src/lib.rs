@@ -17,6 +17,7 @@ mod extensions; // programs beside the function's own
 mod frozen_eviction; // when frozen processes end
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
+mod hidden_paths; // what PHP's built-in server must not serve
 mod http_call; // the path of a call to an HTTP server
 mod http_client; // requests to a server, and its idle connections
 mod http_event; // HTTP <-> function URL events, payload format 2.0

@@ -1,8 +1,17 @@
 //! A process and its descendants, as `/proc` shows them. Its files are not on a disk, so reading them does not block.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-use rustix::process::{Pid, Signal};
+use rustix::{
+    fs::{AtFlags, CWD, StatxFlags, statx},
+    process::{Pid, Signal},
+};
 
 /// Maximum number of threads that are looked at.
 const MAX_THREADS: usize = 1_024;
@@ -100,6 +109,30 @@ impl ProcessTree {
             }
         }
         behind
+    }
+
+    /// The command of each process, with NUL between its words.
+    pub(crate) fn command_lines(&self) -> impl Iterator<Item = String> {
+        let lines = self.pids().filter_map(|pid| fs::read(folder_of(pid).join("cmdline")).ok());
+        lines.map(|line| String::from_utf8_lossy(&line).into_owned())
+    }
+
+    /// The regular files that processes have opened for writing on the mount that is their root.
+    pub(crate) fn files_open_for_writing(&self) -> Vec<PathBuf> {
+        let mount_of =
+            |path: &Path| statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok().map(|it| it.stx_mnt_id);
+        let mut files = BTreeSet::new();
+        for folder in self.pids().map(folder_of) {
+            let root = mount_of(&folder.join("root"));
+            for link in fs::read_dir(folder.join("fd")).into_iter().flatten().flatten().map(|entry| entry.path()) {
+                // The permissions of the link are the mode in which the file was opened.
+                let is_written = link.symlink_metadata().is_ok_and(|link| link.mode() & 0o200 != 0);
+                if is_written && link.is_file() && mount_of(&link) == root {
+                    files.extend(fs::read_link(link));
+                }
+            }
+        }
+        files.into_iter().collect()
     }
 
     /// The memory that all processes use, without files that they have mapped.

@@ -179,9 +179,10 @@ impl ProcessRuntime {
     ) -> Result<ProcessTemplate, PrepareError> {
         let state = self.state.get();
         let egress_log = Arc::clone(&artifact.log);
-        let is_read_only = matches!(sandbox, Sandbox::Confined(_)) && files.has_read_only_package();
+        let is_read_only = matches!(sandbox, Sandbox::Confined(_)) && files.has_read_only_files();
         let has_scratch = artifact.spec.process.scratch.is_some();
-        let read_only_watch = (is_read_only && has_scratch).then(|| ReadOnlyWatch::new(Arc::clone(&artifact.log)));
+        let watched = artifact.spec.process.scratch.clone().filter(|_| is_read_only);
+        let read_only_watch = watched.map(|scratch| ReadOnlyWatch::new(Arc::clone(&artifact.log), scratch));
         Ok(ProcessTemplate {
             package_ports: find_package_ports(&spec, &sandbox)?,
             is_trial: AtomicBool::new(false),

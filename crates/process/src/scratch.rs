@@ -1,16 +1,80 @@
-//! `scratch`: the paths whose files may vanish. The rest of a package is read-only, and data elsewhere is refused.
+//! `scratch`: the paths whose files may vanish. The rest of a package or image is read-only, and data elsewhere is refused.
 
 mod database_files; // finds embedded databases
+mod disposable; // the usual places for temporary files, caches and logs
 pub(crate) mod lost_data; // refuses databases and volumes that `scratch` does not cover
-mod read_only_hint; // names `scratch` when a write fails
+mod read_only_hint; // names the path and the remedy when a write fails
 
 use std::{
     fs,
     path::{Component, Path, PathBuf},
 };
 
-pub(crate) use self::read_only_hint::{READ_ONLY_HINT, ReadOnlyWatch};
-use crate::confine::{TASK_ROOT, TEMPORARY_FOLDERS, WritablePath, WritablePaths};
+use onrush_types::FunctionSpec;
+
+use self::disposable::DISPOSABLE_FOLDERS;
+pub(crate) use self::{disposable::find_disposable, read_only_hint::ReadOnlyWatch};
+use crate::{
+    confine::{TASK_ROOT, TEMPORARY_FOLDERS, WritableImagePaths, WritablePath, WritablePaths},
+    version_files::UnpackedImage,
+};
+
+/// Marks a path as a file, whatever its name is.
+const FILE_PREFIX: &str = "file:";
+
+/// How the names of hidden files end, as opposed to those of hidden folders.
+const FILE_ENDINGS: [&str; 6] = ["key", "lock", "pid", "secret", "stamp", "token"];
+
+/// One path of the list.
+struct ScratchEntry<'a> {
+    path: &'a str,
+    /// What it becomes if it is missing.
+    is_file: bool,
+}
+
+impl<'a> ScratchEntry<'a> {
+    fn parse(text: &'a str) -> Self {
+        if let Some(path) = text.strip_prefix(FILE_PREFIX) {
+            return Self { path, is_file: true };
+        }
+        let name = text.rsplit('/').next().unwrap_or_default();
+        let is_hidden_file = name.starts_with('.') && FILE_ENDINGS.iter().any(|ending| name.ends_with(ending));
+        Self { path: text, is_file: is_hidden_file || Path::new(name).extension().is_some() }
+    }
+}
+
+/// The setting with further paths, as a line of the manifest.
+fn format_line(scratch: &[String], added: &[impl AsRef<Path>]) -> String {
+    let paths = scratch.iter().map(Path::new).chain(added.iter().map(AsRef::as_ref));
+    format!("scratch = [{}]", paths.map(|path| format!("{path:?}")).collect::<Vec<_>>().join(", "))
+}
+
+/// Where the relative paths of a version start.
+fn find_directory(spec: &FunctionSpec, image: Option<&UnpackedImage>) -> PathBuf {
+    let image = image.filter(|_| spec.is_image());
+    join_lexically(Path::new("/"), image.map_or(TASK_ROOT, |image| image.config.working_directory.as_str()))
+}
+
+/// The version's list, if calls cannot write to the rest of its image.
+pub(crate) fn list_for_image(spec: &FunctionSpec) -> Option<&[String]> {
+    spec.process.scratch.as_deref().filter(|scratch| spec.process.read_only_image && !covers_all(scratch))
+}
+
+/// What calls may change in an image; none for everything. Blocks.
+pub(crate) fn find_writable_in_image(spec: &FunctionSpec, image: &UnpackedImage) -> Option<WritableImagePaths> {
+    let directory = find_directory(spec, Some(image));
+    let entries = list_for_image(spec)?.iter().map(|text| ScratchEntry::parse(text));
+    let scratch = entries.map(|it| WritablePath { path: join_lexically(&directory, it.path), is_file: it.is_file });
+    let scratch = scratch.filter(|it| spec.is_image() || !it.path.starts_with(TASK_ROOT)).collect();
+
+    let home = image.config.variable("HOME").unwrap_or(&image.account.home);
+    let mut disposable = Vec::from(DISPOSABLE_FOLDERS.map(PathBuf::from));
+    disposable.push(join_lexically(Path::new("/"), home).join(".cache"));
+    disposable.extend(find_disposable(&image.root));
+    disposable.sort();
+    disposable.dedup();
+    Some(WritableImagePaths { disposable, scratch })
+}
 
 /// What a program may change in the package that is unpacked in `root`. Blocks.
 ///
@@ -22,7 +86,8 @@ pub(crate) fn find_writable(scratch: &[String], root: &Path, has_image: bool) ->
     }
     let mut found = Vec::new();
     for text in scratch {
-        let absolute = join_lexically(Path::new(TASK_ROOT), text);
+        let entry = ScratchEntry::parse(text);
+        let absolute = join_lexically(Path::new(TASK_ROOT), entry.path);
         let Ok(relative) = absolute.strip_prefix(TASK_ROOT) else {
             if has_image || TEMPORARY_FOLDERS.iter().any(|folder| absolute.starts_with(folder)) {
                 continue;
@@ -36,8 +101,7 @@ pub(crate) fn find_writable(scratch: &[String], root: &Path, has_image: bool) ->
         if let Some(file) = path.ancestors().skip(1).find(|folder| root.join(folder).is_file()) {
             return Err(format!("scratch: {text:?} cannot be created, because {file:?} is a file"));
         }
-        let looks_like_file = path.extension().is_some() && !text.ends_with('/');
-        let is_file = fs::metadata(root.join(&path)).map_or(looks_like_file, |metadata| metadata.is_file());
+        let is_file = fs::metadata(root.join(&path)).map_or(entry.is_file, |metadata| metadata.is_file());
         found.push(WritablePath { path, is_file });
     }
 
@@ -112,6 +176,7 @@ mod tests {
             ("/tmp/a.db /dev/shm", ""),
             ("./.cache/a .cache .cache2 /var/task/.cache/", ".cache/ .cache2/"),
             ("a.db a.db b.d/ c.d c.d/e conf.d state", "a.db b.d/ c.d/ conf.d/ state"),
+            (".sesskey .data .key/ file:counter", ".data/ .key/ .sesskey counter"),
             ("conf.d/link/views", "var/cache/views/"),
         ] {
             assert_eq!(find(scratch, false).unwrap(), expected, "{scratch}");

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::{
     Config,
-    confine::{Confinement, SandboxFiles, SandboxImage, WritablePaths, network_files},
+    confine::{Confinement, SandboxFiles, SandboxImage, WritableImagePaths, WritablePaths, network_files},
     package::{PackageAccess, PackageArchive, PackageJoin, UnpackedPackage},
     scratch,
     script::PreparedScript,
@@ -69,6 +69,8 @@ pub(crate) struct UnpackedImage {
     pub(crate) has_java: bool,
     stop_signal: Option<Signal>,
     is_server: bool,
+    /// What calls may change; none for everything.
+    writable: Option<WritableImagePaths>,
     pub(crate) root: PathBuf,
     folder: Option<TempDir>,
     _layers: Vec<Arc<UnpackedLayer>>,
@@ -100,13 +102,15 @@ impl VersionFiles {
                 is_server: image.is_server,
                 ports: &image.ports.declared,
                 stop_signal: image.stop_signal.map(Signal::as_raw),
+                writable: image.writable.as_ref(),
             }),
         }
     }
 
-    /// Whether a part of the package is read-only in a sandbox.
-    pub(crate) const fn has_read_only_package(&self) -> bool {
-        self.package.is_some() && !matches!(self.writable, Some(WritablePaths::All))
+    /// Whether a part of the package or of the image is read-only in a sandbox.
+    pub(crate) fn has_read_only_files(&self) -> bool {
+        (self.package.is_some() && !matches!(self.writable, Some(WritablePaths::All)))
+            || self.image.as_ref().is_some_and(|image| image.writable.is_some())
     }
 
     /// The names of the package's external extensions.
@@ -180,11 +184,14 @@ impl UnpackFolder {
             VersionFiles { package, writable, dependencies: dependencies.transpose()?, ..VersionFiles::default() };
 
         if let Some(image) = &process.image {
-            let unpacked = self.unpack_image(artifact, image, &files.for_sandbox().mounts(), owner);
-            files.image = Some(unpacked.map_err(|error| match error {
+            let has_scratch = scratch::list_for_image(&artifact.spec).is_some_and(|paths| !paths.is_empty());
+            let unpacked = self.unpack_image(artifact, image, &files.for_sandbox().mounts(has_scratch), owner);
+            let mut unpacked = unpacked.map_err(|error| match error {
                 PrepareError::Unfit(why) => PrepareError::Unfit(format!("{} is refused: {why}", image.reference)),
                 PrepareError::Failed(_) => error,
-            })?);
+            })?;
+            unpacked.writable = scratch::find_writable_in_image(&artifact.spec, &unpacked);
+            files.image = Some(unpacked);
         }
         scratch::lost_data::check_deployed(&artifact.spec, &files).map_err(PrepareError::Unfit)?;
         Ok(files)
@@ -273,6 +280,7 @@ impl UnpackFolder {
             has_java: layers.iter().any(|layer| layer.has_entry_named("libjvm.so")),
             stop_signal,
             is_server: process.http,
+            writable: None,
             root,
             folder: Some(folder),
             _layers: layers,

@@ -569,6 +569,7 @@ fn programs() -> impl Strategy<Value = ProcessSpec> {
             init: freeze,
             container: is_cookie,
             scratch: freeze.then(|| text(".cache").into_iter().collect()),
+            read_only_image: has_image && freeze,
             before_release: text("migrate"),
             managed: text("python3.12").and_then(|name| name.parse().ok()),
             image: has_image.then(|| Box::new(image)),

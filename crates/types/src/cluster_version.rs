@@ -32,6 +32,10 @@ impl ClusterVersion {
 /// [`ClusterVersion::OLDEST`] or [`ClusterVersion::NEWEST`], which later builds change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
+    /// The calls of a new version can write only to some paths of its image.
+    ReadOnlyImages,
+    /// A new version is refused if the nodes' interpreter is older than its `runtime`.
+    NoOlderInterpreters,
     /// Only nodes with the role `storage` or a replica keep objects and code.
     StorageRole,
     /// A trigger on a NATS stream needs a grant for its namespace.
@@ -48,6 +52,7 @@ impl Feature {
     /// The first cluster version with the feature.
     pub const fn since(self) -> ClusterVersion {
         ClusterVersion(match self {
+            Self::ReadOnlyImages | Self::NoOlderInterpreters => 11,
             Self::StorageRole => 9,
             Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
             Self::RequestReceipts => 11,

@@ -36,7 +36,7 @@ async fn calls_go_to_the_port_with_http_and_an_image_may_be_root_and_process_1()
         ("echo ${JAVA_TOOL_OPTIONS#* }", "-XX:MaxRAM=67108864 -XX:MaxRAMPercentage=60.0 -Da=b\n"),
         // Only `CAP_SYS_CHROOT`.
         ("grep -E '^Cap(Prm|Eff|Bnd)' /proc/self/status | cut -f 2 | uniq", "0000000000040000\n"),
-        ("mkdir /jail && cp /bin/busybox /jail && chroot /jail /busybox ls /..", "busybox\n"),
+        ("mkdir /tmp/jail && cp /bin/busybox /tmp/jail && chroot /tmp/jail /busybox ls /..", "busybox\n"),
         (
             &format!("ls -d {host} /run/onrush /../usr 2>/dev/null; mount -t tmpfs x /tmp 2>/dev/null || echo denied"),
             "denied\n",
@@ -64,7 +64,7 @@ async fn volumes_and_databases_of_an_image_are_refused_unless_scratch_covers_the
     for (volume, file, setup, lost, scratch) in [
         ("/data", "www/a", "true", "/data", "/data"),
         ("/tmp", "usr/src/app/db.sqlite3", "true", "/usr/src/app/db.sqlite3", "."),
-        ("/tmp", "www/a", "mkdir var && touch var/shop.db", "/www/var/shop.db", "var"),
+        ("/tmp", "www/a", "mkdir -p var && touch var/shop.db", "/www/var/shop.db", "var"),
         ("/tmp", "www/a", "touch /tmp/shop.db", "/tmp/shop.db", "/tmp"),
     ] {
         let command = ["sh", "-c", &format!("{setup} && exec httpd -f -p $PORT")];

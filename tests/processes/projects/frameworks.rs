@@ -159,15 +159,45 @@ async fn the_processes_of_next_share_their_pages_and_tags() {
         assert_eq!(read(&cluster, path).await, expected, "{path}");
     }
 
-    fs::write(manifest.with_file_name(".next/standalone/.next/BUILD_ID"), "second").unwrap();
+    // With `deploymentId`, all builds have the same `BUILD_ID`.
+    assert_eq!(read(&cluster, "b/page/fresh/1").await, "rendered 1");
+    assert_eq!(read(&cluster, "b/function/fresh/1").await, "computed 1");
+    fs::write(manifest.with_file_name(".next/standalone/page.js"), "changed").unwrap();
+    fs::write(manifest.with_file_name(".next/standalone/.next/BUILD_ID"), "first").unwrap();
     cluster.onrush(0, &up).await.success();
     assert_eq!(read(&cluster, "b/page/built/7").await, "built");
+    assert_eq!(read(&cluster, "b/page/fresh/2").await, "rendered 2");
+    assert_eq!(read(&cluster, "b/function/fresh/2").await, "computed 2");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_for_deno_serves_its_handler() {
+async fn a_program_for_deno_keeps_its_module_variables() {
+    if onrush_tests::deno::find().is_none() {
+        return;
+    }
     let Some(cluster) = start(1, BEHIND_PROXY).await else { return };
-    let program = "Deno.serve({ port: 8000 }, (_, info) => new Response(info.remoteAddr.hostname))";
+    let program = "let calls = 0;
+        Deno.serve({ port: 8000 }, (_, info) => new Response(`${++calls} ${info.remoteAddr.hostname}`))";
     init_and_up(&cluster, "hello", "", &[("main.ts", program)]).await;
-    assert_eq!(read(&cluster, "hello/").await, "203.0.113.7");
+    assert_eq!([read(&cluster, "hello/").await, read(&cluster, "hello/").await], ["1 203.0.113.7", "2 203.0.113.7"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_server_of_php_gets_no_requests_for_hidden_paths() {
+    if onrush_tests::skip::find_program("php").is_none() {
+        return onrush_tests::skip::missing_tool("php is not installed");
+    }
+    let Some(cluster) = start(1, "").await else { return };
+    let files = [("index.php", "page"), (".private/db.ini", "secret"), (".well-known/a.txt", "known")];
+    for (name, command, status) in
+        [("php", "cd . && php -S 127.0.0.1:$PORT", 404), ("other", "python3 -m http.server $PORT", 200)]
+    {
+        let manifest = init(&cluster, name, "", &files).await;
+        let source = manifest.parent().unwrap().to_str().unwrap();
+        cluster.onrush(0, &["deploy", name, "--process", source, "--command", command]).await.success();
+        assert_eq!(read(&cluster, &format!("{name}/.well-known/a.txt")).await, "known");
+        for path in [".private/db.ini", "%2eprivate/db.ini"] {
+            assert_eq!(get(&cluster, &format!("{name}/{path}")).await.status(), status, "{name}: {path}");
+        }
+    }
 }

@@ -16,7 +16,7 @@ use super::{
 /// Where the executable of the init process is mounted. It contains no secrets, so programs may read it.
 const INIT_PATH: &str = "/run/onrush";
 
-/// Where the init process finds the files of an image.
+/// Where the init process finds the files of an image. With `scratch`, the program has a writable copy of them there.
 pub(super) const IMAGE_PATH: &str = "/run/image";
 
 /// Where it mounts the writable layer.

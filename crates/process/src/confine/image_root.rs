@@ -19,6 +19,7 @@ use super::{
     bubblewrap::IMAGE_PATH,
     privileges::switch_user,
     protocol::ImageRequest,
+    read_only_image,
     writable_layer::{LayerChanges, WritablePaths, create_folder, mount_layer, mount_overlay, mount_package},
 };
 
@@ -36,6 +37,9 @@ pub(super) fn enter(
     if let Some(writable) = package {
         changes.package = mount_package(writable, host_user)?;
     }
+    if image.mounts.iter().any(|path| path == IMAGE_PATH) {
+        mount_overlay(IMAGE_PATH, "scratch", IMAGE_PATH, host_user)?;
+    }
     copy_devices(host_user)?;
     for path in &image.mounts {
         let relative = path.trim_start_matches('/');
@@ -47,6 +51,9 @@ pub(super) fn enter(
     pivot_root(".", ".")?;
     unmount(".", UnmountFlags::DETACH)?;
     std::env::set_current_dir("/")?;
+    if let Some(paths) = &image.writable {
+        read_only_image::mount_paths(paths, host_user)?;
+    }
     Ok(changes)
 }
 

@@ -36,6 +36,7 @@ use super::{
         CONNECTED, InitRequest, NOT_CONNECTED, PortRequest, ProbeResult, ProcessLimits, ProgramCommand, VERSION,
         loopback,
     },
+    read_only_image::Remounter,
     seccomp,
     writable_layer::{self, LayerChanges},
 };
@@ -56,7 +57,8 @@ const NICENESS: i32 = 10;
 /// request from the socket that is its standard input, and becomes a program. Returns if that fails, or, for an HTTP
 /// server, when the program has ended.
 pub fn run_init() -> ExitCode {
-    close_inherited_files();
+    // The node may have inherited files without the flag `CLOEXEC`, which the program would get.
+    close_files_except(&[0, 1, 2]);
     let (control, result) = match connect_to_node() {
         Ok(connected) => connected,
         Err(error) => {
@@ -74,12 +76,11 @@ pub fn run_init() -> ExitCode {
     })
 }
 
-/// Closes files that the node inherited from its own parent without the flag `CLOEXEC`. The program would get them.
-fn close_inherited_files() {
+pub(super) fn close_files_except(kept: &[RawFd]) {
     let open = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
     let open = open.filter_map(|file| file.file_name().to_str()?.parse::<RawFd>().ok());
     // Collected before the first is closed, because the folder is one of them. It is closed already by then.
-    for file in open.filter(|file| *file > 2).collect::<Vec<_>>() {
+    for file in open.filter(|file| !kept.contains(file)).collect::<Vec<_>>() {
         nix::unistd::close(file).ok();
     }
 }
@@ -151,16 +152,16 @@ fn handle_request(mut control: BufReader<UnixStream>, result: &mut Option<PipeWr
         fs::write("/proc/self/oom_score_adj", "1000").ok();
     }
     let control = control.into_inner();
-    let changes = mount_files(&request)?;
-    if request.shares_layer {
-        send_written_folders(&control, &changes)
-            .map_err(|error| format!("cannot show its files to the node: {error}"))?;
-    }
-    drop(changes);
+    let remounter = share_files(&request, &control, mount_files(&request)?);
+    let remounter = remounter.map_err(|error| format!("cannot show its files to the node: {error}"))?;
 
     let is_first_process = request.image.as_ref().is_some_and(|image| image.is_first_process);
     let forked = if is_first_process { first_process::fork_into_namespace() } else { Ok(None) };
     let forked = forked.map_err(|error| format!("cannot make it process 1 (`init = false`): {error}"))?;
+    // In the program's own mount namespace.
+    if let Some(remounter) = remounter.filter(|_| forked.is_none()) {
+        remounter.spawn().map_err(|error| format!("cannot prepare its read-only image: {error}"))?;
+    }
     give_up_privileges(&request)?;
     // After a fork, the program has another landlock domain. The parent's PID namespace bounds its signals instead.
     let program = restrict(&request, forked.is_none())?;
@@ -204,6 +205,22 @@ fn mount_files(request: &InitRequest) -> Result<LayerChanges, String> {
         Err(error) => eprintln!("onrush: {TASK_ROOT} is read-only, because overlayfs failed: {error}"),
     }
     Ok(LayerChanges::default())
+}
+
+/// Gives the node the access to the program's files that it has asked for.
+fn share_files<'r>(
+    request: &'r InitRequest,
+    control: &UnixStream,
+    changes: LayerChanges,
+) -> io::Result<Option<Remounter<'r>>> {
+    if request.shares_layer {
+        send_written_folders(control, &changes)?;
+    }
+    let paths = request.image.as_ref().and_then(|image| image.writable.as_ref());
+    let Some((paths, changes)) = paths.zip(changes.image) else { return Ok(None) };
+    let (node, node_end) = UnixStream::pair()?;
+    send(control, CONNECTED, &[node_end.as_fd()])?;
+    Ok(Some(Remounter { node, changes, paths, owner: request.user }))
 }
 
 fn send_written_folders(control: &UnixStream, changes: &LayerChanges) -> io::Result<()> {

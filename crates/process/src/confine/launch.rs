@@ -4,7 +4,7 @@ use std::{ffi::OsStr, fmt::Display, io, net::Ipv4Addr, os::fd::OwnedFd, path::Pa
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
-    io::AsyncWriteExt as _,
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UnixStream},
     process::{Child, Command},
     sync::Mutex,
@@ -56,6 +56,8 @@ pub struct ProgramHandle {
     pid: Option<Pid>,
     stop_signal: Signal,
     written_folders: Vec<WrittenFolder>,
+    /// Leads to the process that makes the image read-only, until it has been asked.
+    remounter: Mutex<Option<OwnedFd>>,
     port_access: PortAccess,
     cgroup: Option<ProgramCgroup>,
 }
@@ -168,6 +170,8 @@ impl Launch {
         };
         if let Some(image) = &mut process.request.image {
             image.is_first_process = false;
+            // What a command has written is checked at its end.
+            image.writable = None;
         }
         // The socket is empty, so this does not have to wait.
         let sent = send(&process.init.control, b' ', &streams.as_fds());
@@ -184,6 +188,7 @@ impl Launch {
                 pid,
                 stop_signal: Signal::TERM,
                 written_folders: Vec::new(),
+                remounter: Mutex::default(),
                 port_access: PortAccess::Host,
                 cgroup: None,
             };
@@ -203,9 +208,17 @@ impl Launch {
         let files = message.and_then(Result::ok).into_iter().flat_map(|message| message.files);
         let paths = ["/dev/shm", if request.image.is_some() { "/" } else { "/tmp" }, TASK_ROOT];
         let written_folders = files.zip(paths).map(|(file, path)| WrittenFolder { file, path }).collect();
+        let mut remounter = None;
+        if request.image.as_ref().is_some_and(|image| image.writable.is_some()) {
+            let message = timeout(limit, receive(&control)).await.ok().and_then(Result::ok);
+            let socket = message.and_then(|message| message.files.into_iter().next());
+            remounter = Some(socket.ok_or("its sandbox cannot make the image read-only")?);
+        }
+        let remounter = Mutex::new(remounter);
         let port_access =
             if is_server { PortAccess::Init(Arc::new(Mutex::new(control))) } else { PortAccess::Unavailable };
-        let handle = ProgramHandle { pid, stop_signal: request.stop_signal(), written_folders, port_access, cgroup };
+        let handle =
+            ProgramHandle { pid, stop_signal: request.stop_signal(), written_folders, remounter, port_access, cgroup };
         Ok(RunningProgram { child, handle: Arc::new(handle) })
     }
 }
@@ -285,6 +298,22 @@ impl ProgramHandle {
     /// Empty unless they were shared before the start.
     pub(crate) fn written_folders(&self) -> &[WrittenFolder] {
         &self.written_folders
+    }
+
+    /// Makes the image read-only, if the version has that rule.
+    ///
+    /// # Errors
+    /// `ResourceBusy` if the program has one of its files open for writing.
+    pub(crate) async fn make_image_read_only(&self) -> io::Result<()> {
+        let Some(socket) = self.remounter.lock().await.take() else { return Ok(()) };
+        let socket = std::os::unix::net::UnixStream::from(socket);
+        socket.set_nonblocking(true)?;
+        let mut socket = UnixStream::from_std(socket)?;
+        socket.write_all(&[0]).await?;
+        match socket.read_i32_le().await? {
+            0 => Ok(()),
+            error => Err(io::Error::from_raw_os_error(error)),
+        }
     }
 
     /// Asks the program to end, with its stop signal.

@@ -6,7 +6,8 @@
 //!    streams comes first.
 //! 4. If the request asks for it, the init process sends one byte, with the folders in which the program writes:
 //!    `/dev/shm`, `/tmp` or the changes to its image and, if that is writable, the changes to its package.
-//! 5. The init process writes an error to the pipe, or closes the pipe when the program runs.
+//! 5. If the image will become read-only, it sends one byte, with a socket that leads to the process which does that.
+//! 6. The init process writes an error to the pipe, or closes the pipe when the program runs.
 //!
 //! For HTTP servers and commands the init process stays. The node then sends a [`PortRequest`], and gets one byte and, if it is
 //! [`CONNECTED`], a connection that has just begun: whether the server accepts it shows on the connection itself.
@@ -19,7 +20,7 @@ use std::{
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
-use super::{WritablePaths, bubblewrap::SandboxUser};
+use super::{WritableImagePaths, WritablePaths, bubblewrap::SandboxUser};
 
 /// A socket comes with this byte.
 pub(super) const CONNECTED: u8 = b'+';
@@ -138,6 +139,9 @@ pub(super) struct ImageRequest {
     /// The program is process 1 of a further PID namespace.
     #[serde(default)]
     pub(super) is_first_process: bool,
+    /// What stays writable once the program is ready; none for everything.
+    #[serde(default)]
+    pub(super) writable: Option<WritableImagePaths>,
 }
 
 /// Resource limits that the kernel enforces per process (`setrlimit`).

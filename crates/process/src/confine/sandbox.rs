@@ -14,8 +14,8 @@ use onrush_types::FunctionSpec;
 use tempfile::TempDir;
 
 use super::{
-    Confinement, Isolation, Layers, Mode, WritablePaths,
-    bubblewrap::{self, SandboxContent, SandboxUser, WRITABLE_PACKAGE_PATH},
+    Confinement, Isolation, Layers, Mode, WritableImagePaths, WritablePaths,
+    bubblewrap::{self, IMAGE_PATH, SandboxContent, SandboxUser, WRITABLE_PACKAGE_PATH},
     cgroups::CgroupLimits,
     egress_addresses::EgressAddresses,
     etc_files::write_etc,
@@ -85,6 +85,8 @@ pub struct SandboxImage<'a> {
     pub ports: &'a [u16],
     /// The signal that asks it to end; none for SIGTERM.
     pub stop_signal: Option<i32>,
+    /// What calls may change; none for everything.
+    pub writable: Option<&'a WritableImagePaths>,
 }
 
 /// The parameters with which the processes of a version are isolated.
@@ -127,9 +129,11 @@ impl<'a> SandboxFiles<'a> {
         package.into_iter().chain(self.dependencies.map(|folder| (folder, DEPENDENCIES_ROOT)))
     }
 
-    /// The paths of an image at which something is mounted.
-    pub fn mounts(&self) -> Vec<&'static str> {
+    /// The paths of an image at which something is mounted. `has_scratch` is whether the image will be read-only except
+    /// for paths in `scratch`.
+    pub fn mounts(&self, has_scratch: bool) -> Vec<&'static str> {
         let writable = self.writable.is_some_and(WritablePaths::is_partial).then_some(WRITABLE_PACKAGE_PATH);
+        let writable = writable.into_iter().chain(has_scratch.then_some(IMAGE_PATH));
         ["/proc", "/dev"].into_iter().chain(self.folders().map(|(_, path)| path)).chain(writable).collect()
     }
 }
@@ -221,8 +225,13 @@ impl ConfinedSandbox {
                 user: image.account.user,
                 group: image.account.group,
                 writable_bytes: tmp_bytes,
-                mounts: files.mounts().into_iter().map(str::to_owned).collect(),
+                mounts: files
+                    .mounts(image.writable.is_some_and(|it| !it.scratch.is_empty()))
+                    .into_iter()
+                    .map(str::to_owned)
+                    .collect(),
                 is_first_process: !spec.process.init,
+                writable: image.writable.cloned(),
             }),
             package: files.writable.cloned().map(|paths| WritablePackage { paths, writable_bytes: tmp_bytes, group }),
             stop_signal: files.image.and_then(|image| image.stop_signal),

@@ -1,8 +1,11 @@
 //! The end of a start: waits until the process is ready, and explains why it is not.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use parking_lot::Mutex;
@@ -10,6 +13,7 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use super::{PROCESS_ENDED, ProcessInstance};
 use crate::{
+    hidden_paths::is_php_server,
     readiness::{FAILING_PAGE_HINT, ReadinessCheck},
     scratch::lost_data,
     server_ports::open_ports,
@@ -50,6 +54,12 @@ impl ProcessInstance {
         if is_trial || template.needs_file_check.load(Ordering::Relaxed) {
             self.check_written_files().await?;
         }
+        self.make_image_read_only().await?;
+        if let Some(server) = self.http_port.as_ref().filter(|_| template.files.script.is_none())
+            && self.read_tree().command_lines().any(|line| is_php_server(&line))
+        {
+            server.refuse_hidden_paths();
+        }
         self.remember_port();
         if is_trial {
             start_warnings::list(&template).iter().for_each(|warning| template.log_event(warning));
@@ -64,6 +74,16 @@ impl ProcessInstance {
         checked.await.map_err(|error| format!("its files cannot be checked: {error}"))??;
         self.template.needs_file_check.store(false, Ordering::Relaxed);
         Ok(())
+    }
+
+    async fn make_image_read_only(&self) -> Result<(), String> {
+        let remounted = tokio::time::timeout(self.template.start_timeout(), self.program.make_image_read_only()).await;
+        let Err(error) = remounted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) else { return Ok(()) };
+        let files = self.read_tree().files_open_for_writing();
+        if error.kind() == io::ErrorKind::ResourceBusy && !files.is_empty() {
+            return Err(lost_data::describe_open_files(&self.template.spec, &files));
+        }
+        Err(format!("its image cannot be made read-only: {error}; scratch = [\".\"] leaves it writable"))
     }
 
     async fn wait_until_ready(&self, clock: &StartClock, node_ports: &[u16], is_trial: bool) -> Result<(), String> {

@@ -9,27 +9,20 @@ use std::{
 
 use onrush_types::FunctionSpec;
 
-use super::{covers_all, database_files, join_lexically};
+use super::{
+    ScratchEntry, covers_all, database_files,
+    disposable::{is_disposable, is_of_tools},
+    find_directory, format_line, join_lexically,
+};
 use crate::{
     confine::{ProgramHandle, Sandbox, TASK_ROOT},
     instance::ProcessTemplate,
     version_files::{UnpackedImage, VersionFiles},
 };
 
-/// Folders with libraries, whose databases are lookup tables or test data.
-const LIBRARY_FOLDERS: [&str; 9] =
-    [".cargo", ".gradle", ".m2", ".pki", "dist-packages", "gems", "node_modules", "site-packages", "vendor"];
-
 /// Where an image has the databases of its operating system and tools, such as RPM's.
 const SYSTEM_FOLDERS: [&str; 10] =
     ["/etc", "/go/pkg", "/lib", "/lib64", "/nix", "/opt/conda", "/usr", "/var/cache", "/var/db", "/var/lib"];
-
-/// The usual places for temporary files, caches and logs.
-const DISPOSABLE_FOLDERS: [&str; 8] =
-    ["/dev/shm", "/run", "/tmp", "/var/cache", "/var/lock", "/var/log", "/var/run", "/var/tmp"];
-
-/// The names of such folders elsewhere.
-const DISPOSABLE_NAMES: [&str; 6] = [".cache", "cache", "log", "logs", "temp", "tmp"];
 
 /// Maximum number of paths that a refusal names.
 const MAX_NAMES: usize = 5;
@@ -90,15 +83,20 @@ pub(crate) fn check_command(template: &ProcessTemplate, program: &ProgramHandle)
     Ok((!names.is_empty()).then(|| format!("{finding}: {}{more}. {advice}", names.join(", "))))
 }
 
-fn is_disposable(volume: &Path) -> bool {
-    DISPOSABLE_FOLDERS.iter().any(|folder| volume.starts_with(folder))
-        || DISPOSABLE_NAMES.iter().any(|name| volume.ends_with(name))
-}
-
-/// Whether it is a folder of libraries, or a cache such as `.mypy_cache`.
-fn is_of_tools(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    LIBRARY_FOLDERS.contains(&&*name) || (name.starts_with('.') && name.ends_with("cache"))
+/// Explains why an image cannot become read-only: these files of it are open for writing.
+pub(crate) fn describe_open_files(spec: &FunctionSpec, files: &[PathBuf]) -> String {
+    // The folder also covers files that were deleted, or that are rotated.
+    let paths = files.iter().map(|file| match file.parent() {
+        Some(folder) if is_disposable(folder) || file.to_string_lossy().ends_with(" (deleted)") => folder,
+        Some(_) | None => file.as_path(),
+    });
+    let paths = Vec::from_iter(paths.collect::<BTreeSet<_>>());
+    format!(
+        "its start keeps files open for writing, whose changes would be lost whenever a process ends: {:?}. Keep data \
+         in a database server or a store. If the changes may vanish, set {} for the function (--scratch)",
+        &files[..files.len().min(MAX_NAMES)],
+        format_line(spec.process.scratch.as_deref().unwrap_or_default(), &paths),
+    )
 }
 
 /// A version whose files are checked.
@@ -113,9 +111,7 @@ struct DataCheck<'a> {
 impl<'a> DataCheck<'a> {
     fn new(spec: &'a FunctionSpec, files: &'a VersionFiles) -> Option<Self> {
         let scratch = spec.process.scratch.as_deref().filter(|scratch| !covers_all(scratch))?;
-        let image = files.image.as_ref().filter(|_| spec.is_image());
-        let directory = image.map_or(TASK_ROOT, |image| image.config.working_directory.as_str());
-        Some(Self { spec, files, scratch, directory: join_lexically(Path::new("/"), directory) })
+        Some(Self { spec, files, scratch, directory: find_directory(spec, files.image.as_ref()) })
     }
 
     /// Programs for Lambda expect its read-only package, so their databases are lookup tables.
@@ -157,38 +153,24 @@ impl<'a> DataCheck<'a> {
     /// Fails unless `scratch` covers all of `paths`.
     fn refuse(&self, finding: &str, paths: &[PathBuf], other_remedy: Option<&str>) -> Result<(), String> {
         let is_covered = |path: &&PathBuf| {
-            self.scratch.iter().any(|text| self.directory.join(path).starts_with(join_lexically(&self.directory, text)))
+            let mut listed =
+                self.scratch.iter().map(|it| join_lexically(&self.directory, ScratchEntry::parse(it).path));
+            listed.any(|listed| self.directory.join(path).starts_with(listed))
         };
-        let lost: Vec<_> = paths.iter().filter(|path| !is_covered(path)).map(|path| format!("{path:?}")).collect();
+        let lost: Vec<_> = paths.iter().filter(|path| !is_covered(path)).collect();
         if lost.is_empty() {
             return Ok(());
         }
 
         let named = &lost[..lost.len().min(MAX_NAMES)];
         let more = if lost.len() > MAX_NAMES { " and more" } else { "" };
-        let line: Vec<_> = self.scratch.iter().map(|text| format!("{text:?}")).chain(named.iter().cloned()).collect();
+        let names: Vec<_> = named.iter().map(|path| format!("{path:?}")).collect();
         Err(format!(
             "{finding}, whose changes would be lost whenever a process ends: {}{more}. Keep data in a database server \
-             or a store{}. If the changes may vanish, set scratch = [{}] for the function (--scratch)",
-            named.join(", "),
+             or a store{}. If the changes may vanish, set {} for the function (--scratch)",
+            names.join(", "),
             other_remedy.map(|remedy| format!(", and {remedy}")).unwrap_or_default(),
-            line.join(", "),
+            format_line(self.scratch, named),
         ))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_volumes_for_temporary_files_caches_and_logs_are_disposable() {
-        let is_accepted = |volume| is_disposable(&join_lexically(Path::new("/"), volume));
-        for volume in ["/tmp", "tmp/", "/var/cache/nginx", "/var/log", "/run/php", "/app/logs/"] {
-            assert!(is_accepted(volume), "{volume}");
-        }
-        for volume in ["/data", "/", "/var", "/var/lib/mysql", "/tmp/../data", "/tmpfiles", "/app/blog"] {
-            assert!(!is_accepted(volume), "{volume}");
-        }
     }
 }

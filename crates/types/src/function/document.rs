@@ -259,6 +259,7 @@ impl FunctionSettings {
             init: self.init.unwrap_or(true),
             container: self.container,
             scratch: Some(self.scratch).filter(|paths| !paths.is_empty()),
+            read_only_image: false,
             before_release: self.before_release,
             managed: runtime.managed(),
             image: None,

@@ -58,6 +58,10 @@ pub struct ProcessSpec {
     /// versions from before that rule and of the Lambda API, which are not checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scratch: Option<Vec<String>>,
+    /// Calls can write only to `scratch` and to the image's places for temporary files, caches and logs. The node that
+    /// takes a deploy sets it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub read_only_image: bool,
     /// A shell command that runs once in the sandbox of a new version, before that goes live.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_release: Option<String>,
@@ -117,6 +121,7 @@ impl Default for ProcessSpec {
             init: true,
             container: false,
             scratch: None,
+            read_only_image: false,
             before_release: None,
             managed: None,
             image: None,

@@ -1,27 +1,45 @@
-//! Which versions of programs get the rules of `scratch`: a read-only package, and no data that would vanish. Pure.
+//! Which versions of programs get the rules of `scratch`: a read-only package and image, and no data that would vanish.
+//! Pure.
 
 use onrush_catalog::Catalog;
-use onrush_types::{FunctionName, FunctionSpec, LAMBDA_PREFIX, OPENFAAS_IMAGE, RuntimeKind};
+use onrush_types::{Feature, FunctionName, FunctionSpec, LAMBDA_PREFIX, OPENFAAS_IMAGE, RuntimeKind};
 
-/// Applies the rules to a new version that has no `scratch`.
+/// Applies the rules that every node knows to a new version. Clients can state none of them.
 ///
-/// A retained version without them stays as it is: a rollback sends its spec again, and so does a manifest in which
-/// only other functions have changed. The Lambda and OpenFaaS APIs have no such key, and promise no files.
+/// A spec that differs from a retained version only by these rules gets that version's rules: a rollback sends the
+/// spec again, and so does a manifest in which only other functions have changed. The Lambda and OpenFaaS APIs have no
+/// key `scratch`, and promise no files.
 pub(in crate::operations) fn apply_file_rules(catalog: &Catalog, name: &FunctionName, spec: &mut FunctionSpec) {
     if spec.runtime != RuntimeKind::Process {
         return;
     }
-    let is_of_other_api = spec.annotations.keys().any(|key| key.starts_with(LAMBDA_PREFIX) || key == OPENFAAS_IMAGE);
-    let mut retained = catalog.functions.get(name).into_iter().flat_map(|function| function.versions.values());
-    if !is_of_other_api && !retained.any(|version| version.spec == *spec) {
-        spec.process.scratch.get_or_insert_default();
+    if spec.annotations.keys().any(|key| key.starts_with(LAMBDA_PREFIX) || key == OPENFAAS_IMAGE) {
+        spec.process.read_only_image = false;
+        return;
     }
+
+    let stated = without_rules(spec);
+    let versions = catalog.functions.get(name).map(|function| function.versions.values());
+    if let Some(retained) = versions.into_iter().flatten().rfind(|version| without_rules(&version.spec) == stated) {
+        spec.process = retained.spec.process.clone();
+        return;
+    }
+    spec.process.scratch.get_or_insert_default();
+    spec.process.read_only_image = spec.process.image.is_some() && catalog.level().supports(Feature::ReadOnlyImages);
+}
+
+/// The spec as a client states it.
+fn without_rules(spec: &FunctionSpec) -> FunctionSpec {
+    let mut stated = spec.clone();
+    stated.process.scratch.take_if(|paths| paths.is_empty());
+    stated.process.read_only_image = false;
+    stated
 }
 
 #[cfg(test)]
 mod tests {
     use onrush_catalog::{CatalogStore as _, Command};
-    use onrush_types::{ArtifactRef, Digest};
+    use onrush_types::{ArtifactRef, ClusterVersion, Digest, ImageRef};
 
     use super::*;
     use crate::testing::{bench, commit};
@@ -36,6 +54,26 @@ mod tests {
         for (mut spec, scratch) in [(program(1), None), (program(2), Some(Vec::new()))] {
             apply_file_rules(&bench.store.watch().borrow(), &name, &mut spec);
             assert_eq!(spec.process.scratch, scratch);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_new_image_is_read_only_from_version_11_on_and_a_rollback_keeps_its_rule() {
+        let bench = bench();
+        let name = FunctionName::new("default".parse().unwrap(), "app".parse().unwrap());
+        let image = |size| {
+            let config = ArtifactRef { digest: Digest([1; 32]), size };
+            let mut spec = FunctionSpec::new(RuntimeKind::Process, config);
+            spec.process.image = Some(Box::new(ImageRef { reference: "a".into(), config, layers: vec![config] }));
+            spec
+        };
+        for (level, size, is_read_only) in [(10, 1, false), (11, 2, true), (11, 1, false), (11, 2, true)] {
+            let mut catalog = Catalog::clone(&bench.store.watch().borrow());
+            catalog.cluster.as_mut().unwrap().level = Some(ClusterVersion(level));
+            let mut spec = image(size);
+            apply_file_rules(&catalog, &name, &mut spec);
+            assert_eq!(spec.process.read_only_image, is_read_only, "image {size} at {level}");
+            commit(&bench, Command::PutFunction { name: name.clone(), spec, expected: None }).await;
         }
     }
 }
