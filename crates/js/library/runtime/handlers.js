@@ -35,6 +35,35 @@ export function prepareCalls({ isServiceWorker }) {
   if (settings.isWorker) Object.defineProperty(Request.prototype, "cf", { value: Object.freeze({}), writable: true });
 }
 
+/** The base of a default export that is a class. */
+export class WorkerEntrypoint {
+  /**
+   * @param {object} ctx
+   * @param {object} env
+   */
+  constructor(ctx, env) {
+    this.ctx = ctx;
+    this.env = env;
+  }
+}
+
+/**
+ * As on Workers, each call gets its own instance of a class.
+ * @param {any} Entrypoint
+ * @returns {Handlers | undefined}
+ */
+function findClassHandlers(Entrypoint) {
+  const prototype = typeof Entrypoint === "function" && !("fetch" in Entrypoint) ? Entrypoint.prototype : undefined;
+  const names = ["fetch", "scheduled", "queue"].filter((name) => typeof prototype?.[name] === "function");
+  // It may be a field, which only an instance has.
+  if (names.length === 0 && prototype instanceof WorkerEntrypoint) names.push("fetch");
+  if (names.length === 0) return undefined;
+
+  /** @type {(name: string) => Handler} */
+  const createHandler = (name) => (input, env, context) => new Entrypoint(context, env)[name](input, env, context);
+  return Object.fromEntries(names.map((name) => [name, createHandler(name)]));
+}
+
 /**
  * @param {Record<string, unknown>} namespace Of the entry.
  * @param {string} name
@@ -46,9 +75,9 @@ export function findHandlers(namespace, name) {
 
   if (!("default" in namespace)) throw new TypeError(`${name}:1: no default export; expected: ${EXAMPLE}`);
   const exported = /** @type {Handlers | Handler | undefined} */ (namespace.default);
-  if (typeof exported === "function" && !("fetch" in exported) && exported.prototype?.fetch) {
-    throw new TypeError(`${name}:1: the default export is a class; export an instance of it`);
-  }
+  const ofClass = findClassHandlers(exported);
+  if (ofClass) return ofClass;
+
   const found = typeof exported === "function" && !("fetch" in exported) ? { fetch: exported } : exported;
   const { fetch, scheduled, queue } = /** @type {Handlers} */ (found ?? {});
   if (typeof fetch !== "function" && typeof scheduled !== "function" && typeof queue !== "function") {

@@ -1,8 +1,8 @@
-// `cloudflare:workers`, without its classes.
+// `cloudflare:workers`, without Durable Objects and RPC.
 
 import { currentContext } from "./call.js";
 
-export { env } from "./handlers.js";
+export { env, WorkerEntrypoint } from "./handlers.js";
 
 /** @param {unknown} promise */
 export function waitUntil(promise) {

@@ -1,8 +1,8 @@
-// `cloudflare:workers`, without its classes.
+// `cloudflare:workers`, without Durable Objects and RPC.
 
 import { currentCall, trackWork } from "./call.js";
 
-export { env } from "../runtime/handlers.js";
+export { env, WorkerEntrypoint } from "../runtime/handlers.js";
 
 /** @param {unknown} promise */
 export function waitUntil(promise) {

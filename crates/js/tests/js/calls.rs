@@ -10,6 +10,7 @@ use crate::fixture::{JsFixture, on_both_engines, read_text};
 
 on_both_engines! {
     hono_finds_the_variables,
+    each_call_gets_an_instance_of_an_exported_class,
     the_handler_gets_the_request_and_its_response_is_sent,
     bodies_and_headers_are_the_same_whether_they_cross_to_the_node_whole_or_streamed,
     a_stream_that_fails_aborts_the_response,
@@ -20,6 +21,22 @@ on_both_engines! {
     a_stored_response_outlives_its_instance,
     a_client_cannot_choose_the_address_that_a_worker_sees,
     only_the_requests_of_a_worker_have_cf,
+}
+
+async fn each_call_gets_an_instance_of_an_exported_class(engine: ScriptEngine) {
+    // As the builds of Workers in Rust export it.
+    let source = "
+        import { env, WorkerEntrypoint } from 'cloudflare:workers';
+        class Entrypoint extends WorkerEntrypoint { calls = 0 }
+        Entrypoint.prototype.fetch = function (request) {
+          return new Response(`${++this.calls} ${request.method} ${this.env === env} ${typeof this.ctx.waitUntil}`);
+        };
+        export default new Proxy(Entrypoint, {});";
+    let function = JsFixture::on(engine).deploy(source).await;
+    for _ in 0..2 {
+        let request = http::Request::get("http://shop.example/").body(Body::empty()).unwrap();
+        assert_eq!(read_text(function.call(request).await.unwrap()).await, "1 GET true function");
+    }
 }
 
 async fn the_handler_gets_the_request_and_its_response_is_sent(engine: ScriptEngine) {
