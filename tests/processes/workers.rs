@@ -97,6 +97,9 @@ async fn the_deploy_says_why_a_script_needs_v8() {
     assert!(refused.code != 0 && refused.stderr.contains("the locale el"), "{refused:?}");
     up("engine = 'snapshot'", dated).await.success();
 
+    let moved = up("", "import 'node:stream'").await;
+    assert!(moved.code != 0 && moved.stderr.contains("runs on the engine snapshot, and this deploy"), "{moved:?}");
+
     // The note precedes the first request, so this needs no Deno.
     let file = cluster.root().join("stream.js").display().to_string();
     fs::write(&file, "import 'node:stream'; export default {}").unwrap();

@@ -6,6 +6,7 @@
 mod artifact; // the JSON that is uploaded
 mod bundle_parts; // the artifact, with its handlers and variables
 mod compile; // one file to JavaScript
+mod deno; // calls of its API that cannot work
 mod entry; // the first module of a project
 mod file_kind; // what an extension means
 mod file_urls; // files that code names by their URL

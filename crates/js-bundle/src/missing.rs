@@ -61,7 +61,7 @@ static MISSING_GLOBALS: &[MissingGlobal] = &[
     in_own_code("XMLHttpRequest", "use `fetch`"),
     in_own_code("addEventListener", HANDLER_ADVICE),
     in_own_code("FetchEvent", "listeners get a plain object; test its `type`"),
-    in_own_code("Deno", HANDLER_ADVICE),
+    in_own_code("Deno", V8_ADVICE).but_on(Engine::V8),
     in_own_code("Bun", HANDLER_ADVICE),
     in_own_code("Netlify", HANDLER_ADVICE),
     in_own_code("__dirname", FILE_ADVICE),
@@ -95,7 +95,7 @@ const UTIL_EXPORTS: &str = "TextDecoder, TextEncoder, callbackify, debug, debugl
                             stripVTControlCharacters, styleText, toUSVString, types";
 
 /// Must match the engine's `runtime/workers-module.js`.
-const WORKERS_EXPORTS: &str = "env, waitUntil";
+const WORKERS_EXPORTS: &str = "env, waitUntil, WorkerEntrypoint";
 
 /// Must match the engine's `node/http.js` and `runtime/node-server-module.js`.
 const HTTP_EXPORTS: &str = "createServer, IncomingMessage, Server, ServerResponse";

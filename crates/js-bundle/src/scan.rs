@@ -17,7 +17,7 @@ use oxc_span::Span;
 use self::visitor::Scanner;
 pub(crate) use self::{
     define::check_definitions,
-    features::Features,
+    features::{DenoUse, Features},
     intl::{LocaleUse, NamedLocale},
 };
 use crate::options::Build;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    Bundle, BundleError, BundleOptions, Engine, Handler, artifact, entry, graph, link, missing, options::Build,
+    Bundle, BundleError, BundleOptions, Engine, Handler, artifact, deno, entry, graph, link, missing, options::Build,
     problems::Problems, resolve::Resolver, scan::check_definitions, wrong_results,
 };
 
@@ -39,6 +39,7 @@ fn build_for(
     let entry = entry::find_entry(source, resolver).map_err(BundleError)?;
     let mut graph = graph::follow_imports(entry, build, resolver, problems)?;
     link::link(&mut graph.modules, problems);
+    deno::report_calls(&graph.modules, build.engine, problems);
     missing::report_missing(&graph.modules, build.engine, problems);
     if build.engine == Engine::Snapshot {
         wrong_results::report_wrong_results(&graph.modules, build.options.engine.is_some(), problems);

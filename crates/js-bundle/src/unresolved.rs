@@ -122,6 +122,10 @@ impl Failure<'_> {
             }
             ResolveError::Builtin => "no engine has this module".into(),
             ResolveError::WebAssembly => format!("the snapshot engine cannot run WebAssembly; {V8_ADVICE}"),
+            ResolveError::Url if specifier.starts_with("jsr:") => {
+                let package: Vec<_> = specifier["jsr:".len()..].split('/').take(2).collect();
+                format!("run `npx jsr add {}`, and import the package without jsr: and its version", package.join("/"))
+            }
             ResolveError::Url => "URLs are not fetched; install the package with npm, and import its name".into(),
             ResolveError::Refused(reason) | ResolveError::Config(reason) => reason.clone(),
         }

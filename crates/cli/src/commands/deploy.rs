@@ -3,6 +3,7 @@
 mod addresses; // where a release is served
 mod baseline; // what was live when the command started
 mod code; // reads and uploads the code of a function
+mod engine_change; // a live script keeps its engine unless another is named
 mod function_hosts; // whether NAME.localhost works
 mod release; // a manifest as one change
 mod rollback; // restores a release
@@ -32,6 +33,7 @@ use serde::Serialize;
 
 use self::{
     code::{CodeSource, FunctionToDeploy, SourceCache},
+    engine_change::refuse_engine_change,
     script::{ScriptTarget, find_script_target},
     unbound_variables::describe_unbound_variables,
     uncalled_handlers::find_uncalled_handlers,
@@ -89,6 +91,9 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
             FunctionToDeploy::read(context, name, source, assets, settings, &mut SourceCache::default()).await?;
         warn_of_script(&function, None);
         let client = context.connect().await?;
+        if bundle.engine.is_none() {
+            refuse_engine_change(&client, &function).await?;
+        }
         let deployed = deploy_functions(context, &client, vec![function]).await?;
         return print_result(context, deployed, Vec::new(), true);
     }
@@ -167,6 +172,11 @@ pub(super) async fn deploy_manifest(
     functions.iter().for_each(|function| warn_of_script(function, Some(manifest)));
 
     let client = context.connect().await?;
+    for function in &functions {
+        if manifest.functions.get(&function.name.name).is_some_and(|stated| stated.engine.is_none()) {
+            refuse_engine_change(&client, function).await?;
+        }
+    }
     worker_secrets::bind_secrets(context, &client, manifest, &mut functions, flags.replace).await?;
     release::run(context, &client, manifest, functions, name, flags).await
 }

@@ -44,6 +44,17 @@ pub(crate) struct Features {
     pub(crate) constant_prefixes: BTreeSet<String>,
     /// The offset of the first `fetch(request)` whose argument is the incoming request.
     pub(crate) origin_fetch: Option<u32>,
+    pub(crate) deno_uses: Vec<DenoUse>,
+}
+
+/// A member of the global `Deno` in the code.
+pub(crate) struct DenoUse {
+    /// Such as `readFile` or `env.get`.
+    pub(crate) member: String,
+    pub(crate) offset: u32,
+    pub(crate) is_in_try: bool,
+    /// It is called with a string as its first argument.
+    pub(crate) has_literal_path: bool,
 }
 
 impl Features {

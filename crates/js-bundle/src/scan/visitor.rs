@@ -12,7 +12,7 @@ use oxc_ast_visit::{Visit, walk};
 use oxc_semantic::{ScopeFlags, Scoping, SymbolId};
 use oxc_span::{GetSpan, Span};
 
-use super::{ComputedRequest, Edit, Guard, NamespaceSyntax, Request, RequestKind, Scan, UnsupportedSyntax};
+use super::{ComputedRequest, DenoUse, Edit, Guard, NamespaceSyntax, Request, RequestKind, Scan, UnsupportedSyntax};
 use crate::{Engine, options::Build};
 
 /// Longer strings are not remembered as constants, which only matter as locales.
@@ -149,6 +149,29 @@ impl<'s> Scanner<'s> {
         }
     }
 
+    fn scan_deno_member(&mut self, member: &MemberExpression<'_>) {
+        let Some(name) = member.static_property_name() else { return };
+        let name = match object_of(member.object(), "env") {
+            Some(object) if self.is_global(object, "Deno") => format!("env.{name}"),
+            _ if self.is_global(member.object(), "Deno") => name.to_string(),
+            _ => return,
+        };
+        let is_in_try = self.guard == Guard::Try;
+        let found = DenoUse { member: name, offset: member.span().start, is_in_try, has_literal_path: false };
+        self.scan.features.deno_uses.push(found);
+    }
+
+    /// The call must have been visited.
+    fn scan_deno_call(&mut self, call: &CallExpression<'_>) {
+        let first = call.arguments.first().and_then(|argument| argument.as_expression());
+        if matches!(first, Some(Expression::StringLiteral(_) | Expression::TemplateLiteral(_)))
+            && call.callee.as_member_expression().is_some_and(|member| self.is_global(member.object(), "Deno"))
+            && let Some(found) = self.scan.features.deno_uses.iter_mut().rfind(|it| it.offset == call.span.start)
+        {
+            found.has_literal_path = true;
+        }
+    }
+
     fn is_node_env(&self, expression: &Expression<'_>) -> bool {
         let process = object_of(expression, "NODE_ENV").and_then(|env| object_of(env, "env"));
         self.is_package
@@ -272,6 +295,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
         self.scan.features.note_call(call);
         self.scan_intl_call(call);
         walk::walk_call_expression(self, call);
+        self.scan_deno_call(call);
     }
 
     fn visit_template_literal(&mut self, template: &TemplateLiteral<'a>) {
@@ -307,6 +331,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
     fn visit_member_expression(&mut self, member: &MemberExpression<'a>) {
         walk::walk_member_expression(self, member);
         self.scan.features.note_member(member);
+        self.scan_deno_member(member);
         if let Some(name) = self.global_property(member) {
             self.scan.features.note_test(name);
         }

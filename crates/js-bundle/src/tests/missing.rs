@@ -139,3 +139,25 @@ fn a_template_names_variables_only_beside_a_computed_name() {
         assert_eq!(Vec::from_iter(Project::new(&[("index.js", &entry)]).bundle().variables), expected);
     }
 }
+
+#[test]
+fn calls_of_deno_that_cannot_work_are_refused_and_others_choose_v8() {
+    let project = |call: &str, engine| {
+        let entry = format!("const page = new URL('./a.html', import.meta.url); export default () => {call}");
+        Project::new(&[("main.ts", &entry), ("a.html", "")]).on(engine)
+    };
+    let v8 = Some(crate::Engine::V8);
+    for (call, parts) in [
+        ("Deno.readTextFile('./a.html')", ["Deno.readTextFile is not", "import.meta.url"]),
+        ("Deno.writeFileSync(page, a)", ["Deno.writeFileSync is not", "`stores`"]),
+        ("Deno.openKv()", ["main.ts:1:", "`stores`"]),
+    ] {
+        assert_contains(&project(call, v8).error(), &parts);
+    }
+    assert_eq!(project("[Deno.readTextFile(page), Deno.env.get('A')]", v8).bundle().warnings, [""; 0]);
+    assert_contains(&project("{ try { Deno.statSync('a') } catch {} }", v8).bundle().warnings[0], &["Deno.statSync"]);
+
+    let script = Project::new(&[("main.ts", "export default () => Deno.env.get('A')")]);
+    assert_contains(&script.error(), &["Deno.env", "engine = \"v8\""]);
+    assert_eq!(script.on(None).bundle().engine, crate::Engine::V8);
+}
