@@ -9,7 +9,7 @@ use std::{
 
 use onrush_project::{
     manifest::{Manifest, ManifestFunction},
-    package::{node_modules, python::BuildEnvironment},
+    package::{assets::IgnoredWebFiles, node_modules, python::BuildEnvironment},
 };
 use onrush_types::{Code, Label, Language, RuntimeKind};
 
@@ -142,6 +142,10 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
         check_modules(manifest, name, function, command).map_err(CliError::bad_request)?;
     }
     output::print_note(format_args!("{name}: {command}"));
+    let source = manifest.directory.join(&function.source);
+    let code = (function.runtime().kind() != RuntimeKind::Static).then_some(source.as_path());
+    let assets = function.assets.as_ref().map(|assets| assets.below(&manifest.directory));
+    let ignored = assets.map(|assets| (IgnoredWebFiles::list(&assets, code), assets));
     let mut shell = Command::new("sh");
     let python = add_python_environment(&mut shell, manifest, name, function)?;
     let status = shell
@@ -163,7 +167,9 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
         return Err(CliError::new(Code::BadRequest, why));
     }
     modules.map_err(CliError::bad_request)?;
-    let source = manifest.directory.join(&function.source);
+    if let Some((before, assets)) = ignored {
+        before.check_build(&assets, code)?;
+    }
     // A program or a JavaScript project may be a directory.
     if source.is_file() || (function.runtime().kind() != RuntimeKind::Wasm && source.is_dir()) {
         return Ok(());

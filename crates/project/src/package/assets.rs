@@ -1,5 +1,6 @@
 //! The archive of a function's static files. Everything in it becomes public, so files that belong to tools stay out.
 
+mod build_output; // files of a build that Git ignores
 mod earlier_deploy; // what the last deploy of a folder has checked and packed
 mod ignore_files; // .assetsignore, and .gitignore in a project's own folder
 mod private_files; // credentials and backups
@@ -19,6 +20,7 @@ use onrush_assets::{
 };
 use onrush_types::{ArtifactRef, Code, decode_text};
 
+pub use self::build_output::IgnoredWebFiles;
 use self::{earlier_deploy::EarlierDeploy, ignore_files::SiteWalk};
 use super::credentials::{self, CredentialPolicy};
 use crate::{Note, ProjectError, Report, join_names, local_cache::LocalCache, manifest::AssetFolder};

@@ -12,6 +12,7 @@ use ignore::{DirEntry, WalkBuilder};
 use onrush_assets::{IgnoreFile, IgnoreList, is_code};
 
 use super::{IGNORE_FILE, MANIFESTS, is_published, read_rule_file};
+use crate::package::ignore_rules::DEPENDENCIES;
 
 /// Hidden folders that no page loads from.
 const TOOL_FOLDERS: [&str; 3] = [".git", ".vite", ".wrangler"];
@@ -62,6 +63,15 @@ impl SiteWalk {
             walk.parents(has_repository).require_git(has_repository);
         }
         walk.build().skip(1)
+    }
+
+    pub(super) const fn uses_git_rules(&self) -> bool {
+        self.is_project
+    }
+
+    /// Also what Git ignores, except for installed dependencies.
+    pub(super) fn entries_without_git_rules(&self) -> impl Iterator<Item = DirEntry> {
+        self.builder(|path| !DEPENDENCIES.iter().any(|name| path.ends_with(name))).build().flatten()
     }
 
     fn builder(&self, is_wanted: impl Fn(&Path) -> bool + Send + Sync + 'static) -> WalkBuilder {
