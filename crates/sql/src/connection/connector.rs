@@ -5,7 +5,10 @@ use std::{io, net::IpAddr, sync::Arc, time::Duration};
 use bytes::BytesMut;
 use onrush_egress::{ConnectError, HostConnector};
 use onrush_types::Code;
-use postgres_protocol::message::{backend::Message, frontend};
+use postgres_protocol::{
+    escape::escape_literal,
+    message::{backend::Message, frontend},
+};
 use rustls::{
     CertificateError, ClientConfig,
     pki_types::{CertificateDer, ServerName},
@@ -114,6 +117,10 @@ impl Connector {
             connection.close().await;
             return Err(SqlError::unavailable("the server does not match target_session_attrs"));
         }
+        if let Err(error) = check_schema(&mut connection, server).await {
+            connection.close().await;
+            return Err(error);
+        }
         Ok(connection)
     }
 
@@ -124,10 +131,8 @@ impl Connector {
     ) -> Result<Connection, SqlError> {
         let is_in_url = |name: &str| server.options.as_ref().is_some_and(|options| options.contains(name));
         let mut settings: Vec<_> = CLIENT_CHECKS.into_iter().filter(|(name, _)| !is_in_url(name)).collect();
-        // A pooler may refuse this one too: the default search path has that schema.
-        if server.schema.as_deref() == Some(DEFAULT_SCHEMA) {
-            settings.push((SEARCH_PATH, DEFAULT_SCHEMA));
-        }
+        let quoted_schema = server.schema.as_deref().map(|schema| format!("\"{}\"", schema.replace('"', "\"\"")));
+        settings.extend(quoted_schema.as_deref().map(|schema| (SEARCH_PATH, schema)));
         let mut is_pooler = false;
         loop {
             let error = match self.start_session(server, host, &settings, is_pooler).await {
@@ -156,10 +161,7 @@ impl Connector {
             ("client_encoding", "UTF8"),
         ];
         let options = server.options.as_deref().map(|options| ("options", options));
-        let schema = server.schema.as_deref().filter(|schema| *schema != DEFAULT_SCHEMA);
-        let quoted_schema = schema.map(|schema| format!("\"{}\"", schema.replace('"', "\"\"")));
-        let search_path = quoted_schema.as_deref().map(|schema| (SEARCH_PATH, schema));
-        let parameters = parameters.into_iter().chain(options).chain(search_path).chain(settings.iter().copied());
+        let parameters = parameters.into_iter().chain(options).chain(settings.iter().copied());
         frontend::startup_message(parameters, &mut stream.outgoing)?;
         authenticate(&mut stream, server, certificate.as_ref()).await?;
 
@@ -224,6 +226,26 @@ impl Connector {
         let certificate = tls.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
         Ok(Transport { socket: Box::new(tls), address, certificate })
     }
+}
+
+/// A pooler refuses or ignores the search path of a URL, and queries would then use the tables of another schema.
+/// Setting it for each request would not be enough, because `reset search_path` in a migration would undo that.
+async fn check_schema(connection: &mut Connection, server: &ServerUrl) -> Result<(), SqlError> {
+    let options = server.options.as_deref().filter(|_| !connection.pooler_reset.is_empty());
+    let in_options = options.and_then(|options| options.split_once("search_path=")?.1.split([',', ' ']).next());
+    let schema = server.schema.as_deref().or(in_options);
+    let Some(schema) = schema.filter(|schema| *schema != DEFAULT_SCHEMA) else { return Ok(()) };
+
+    let wanted = escape_literal(&format!("{},", schema.replace('"', "")));
+    let path = "(select reset_val from pg_catalog.pg_settings where name = 'search_path')";
+    if is_true(&mut connection.stream, &format!("strpos(replace({path}, '\"', '') || ',', {wanted}) = 1")).await? {
+        return Ok(());
+    }
+    Err(SqlError::unavailable(format!(
+        "the pooler does not pass on the URL's schema {schema}; make it the user's default with \"alter role {} set \
+         search_path = {schema}\", and reconnect the pooler",
+        server.user
+    )))
 }
 
 /// A pooler makes up the process id that it gives to its client.

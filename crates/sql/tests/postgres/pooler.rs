@@ -71,3 +71,16 @@ async fn the_server_is_told_to_end_the_transactions_of_a_node_that_has_vanished(
     let result = node.run("web", SqlRequest::transaction(vec![with_list]), PATIENCE).await.unwrap();
     assert_eq!(result["results"][0]["rows"], json!([{ "a": [1], "b": "10s" }]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schema_that_a_pooler_does_not_pass_on_is_refused_until_it_is_the_default() {
+    let mut server = Postgres::start();
+    let url = format!("{}?schema=shop&pgbouncer=true", server.start_pgbouncer());
+    let schema = "select current_schema()::text v";
+    let refusal = TestNode::alone(&url, 1).query(schema).await.unwrap_err();
+    assert!(refusal.message.contains("alter role app set search_path = shop"), "{refusal:?}");
+
+    run_psql(&server.url(), "create schema shop; alter role app set search_path = shop, public");
+    let url = format!("{}?schema=shop&pgbouncer=true", server.start_pgbouncer());
+    assert_eq!(TestNode::alone(&url, 1).query(schema).await.unwrap(), "shop");
+}
