@@ -218,3 +218,22 @@ async fn a_node_that_missed_a_purge_catches_up_without_its_origin(cluster: &mut 
     wait::until("the purge to arrive", TIMEOUT, is_dropped).await;
     assert_eq!(read_ids(cluster, &[2], "/gateway/2").await, kept);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purge_of_a_host_that_only_another_namespace_serves_is_refused() {
+    let cluster = Cluster::start(EXE, 1).await;
+    fs::create_dir(cluster.root().join("public")).unwrap();
+    fs::write(cluster.root().join("public/index.html"), "page").unwrap();
+    let site = "[function.web]\nassets = 'public'\n";
+    up(&cluster, site, &[]).await.success();
+    up(&cluster, &format!("{site}[[route]]\nfunction = 'web'\nhost = '{HOST}'\n"), &["-n", "other"]).await.success();
+
+    let purge = async |flags: &[&str]| cluster.onrush(0, &[&["cache", "purge"], flags].concat()).await;
+    let url = format!("https://{HOST}/a");
+    for flags in [&[&*url][..], &["--prefix", &url]] {
+        let refused = purge(flags).await;
+        assert!(refused.code == 1 && refused.stderr.contains("another namespace"), "{refused:?}");
+    }
+    purge(&[&url, "-n", "other"]).await.success();
+    purge(&[&format!("https://{HOST}/function/web/")]).await.success();
+}
