@@ -1,4 +1,4 @@
-//! Finds files below a folder: all of them, or those of embedded databases, by their names and by SQLite's header.
+//! Finds files below a folder: all of them, or those of embedded databases, by their names and first bytes.
 
 use std::{
     ffi::{CStr, OsStr},
@@ -22,6 +22,9 @@ const SERVER_FILES: [&str; 3] = ["PG_VERSION", "ibdata1", "WiredTiger"];
 const OTHER_ENDINGS: [&str; 4] = ["Thumbs.db", ".coverage", ".dll.mdb", ".exe.mdb"];
 
 const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
+
+/// How much of a file shows what it is.
+const HEAD_BYTES: u64 = 256;
 
 /// Maximum number of entries that one search reads.
 const MAX_ENTRIES: usize = 100_000;
@@ -85,13 +88,21 @@ fn is_database(folder: BorrowedFd<'_>, name: &CStr) -> bool {
         return false;
     }
     let extension = text.rsplit_once('.').map_or("", |(_, extension)| extension);
-    if EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)) || SERVER_FILES.contains(&&*text) {
+    if SERVER_FILES.contains(&&*text) {
         return true;
     }
 
-    let Ok(file) = openat(folder, name, FLAGS, Mode::empty()) else { return false };
-    let mut header = [0; SQLITE_HEADER.len()];
-    File::from(file).read_exact(&mut header).is_ok() && header == *SQLITE_HEADER
+    let mut head = Vec::new();
+    if let Ok(file) = openat(folder, name, FLAGS, Mode::empty()) {
+        // An unreadable file is judged by its name.
+        File::from(file).take(HEAD_BYTES).read_to_end(&mut head).ok();
+    }
+    // Stores of JSON documents and the log of Redis are text too.
+    let is_prose = head.first().is_some_and(|first| !b"{[*".contains(first))
+        && !head.starts_with(b"REDIS")
+        && head.iter().all(|byte| !byte.is_ascii_control() || byte.is_ascii_whitespace());
+    head.starts_with(SQLITE_HEADER)
+        || (!is_prose && EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)))
 }
 
 #[cfg(test)]
@@ -109,6 +120,8 @@ mod tests {
             ("app/orders", SQLITE_HEADER),
             ("app/notes.txt", b"SQLite format 3 is a file format"),
             ("app/Thumbs.db", b""),
+            ("app/Dockerfile.db", b"FROM postgres\n"),
+            ("app/users.db", b"{\"_id\": 1}\n"),
             ("app/skipped/a.db", b""),
             ("other/b.db", b""),
         ] {
@@ -119,6 +132,9 @@ mod tests {
 
         let folder = File::open(root.path().join("app")).unwrap();
         let found = find(folder.as_fd(), Path::new("/tmp"), &|path| path == "/tmp/skipped");
-        assert_eq!(found, ["/tmp/data/PG_VERSION", "/tmp/data/Shop.SQLite", "/tmp/orders"].map(PathBuf::from));
+        assert_eq!(
+            found,
+            ["/tmp/data/PG_VERSION", "/tmp/data/Shop.SQLite", "/tmp/orders", "/tmp/users.db"].map(PathBuf::from)
+        );
     }
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use onrush_types::{decode_text, trim_token};
+use serde_json::Value;
 
 use super::ignore_rules::DEPENDENCIES;
 
@@ -116,7 +117,40 @@ pub(super) fn classify<R: Read>(name: &Path, open: impl FnOnce() -> io::Result<R
         return by_name;
     }
     let text = decode_text(head.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&head).into_owned());
-    classify_text(&text).or(by_name)
+    classify_text(&text).or(by_name.filter(|_| !is_public_key(&text) && !is_translation(name, &text)))
+}
+
+/// Whether the text has PEM blocks, and only public ones.
+fn is_public_key(text: &str) -> bool {
+    let mut labels = text.split(PEM_START).skip(1).map(|rest| rest.split("-----").next().unwrap_or_default());
+    text.trim_start().starts_with(PEM_START)
+        && labels.all(|label| label.contains("PUBLIC KEY") || label == "CERTIFICATE")
+}
+
+/// Whether it is JSON with the texts of a user interface, such as those of a page about credentials.
+fn is_translation(name: &Path, text: &str) -> bool {
+    const FOLDERS: [&str; 6] = ["i18n", "lang", "locale", "locales", "messages", "translations"];
+    let mut pending = Vec::from_iter(serde_json::from_str::<Value>(text));
+    let mut strings = Vec::new();
+    while let Some(value) = pending.pop() {
+        match value {
+            Value::String(string) => strings.push(string),
+            Value::Array(values) => pending.extend(values),
+            Value::Object(fields) => pending.extend(fields.into_values()),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+
+    let is_phrase = |string: &&String| string.contains(' ') || !string.is_ascii();
+    let is_word = |string: &String| {
+        string.len() < 24
+            && string.trim_end_matches(['.', ':', '?', '!']).chars().all(|it| it.is_alphabetic() || it == '-')
+    };
+    let phrases = strings.iter().filter(is_phrase).count();
+    let is_in_folder = name.iter().any(|folder| FOLDERS.iter().any(|known| folder == *known));
+    !strings.is_empty()
+        && strings.iter().all(|string| is_phrase(&string) || is_word(string))
+        && (is_in_folder || (phrases > 1 && 2 * phrases > strings.len()))
 }
 
 /// Judges the file at `path`, whose path in the package is `name`.
@@ -233,6 +267,22 @@ mod tests {
             (format!("{line}AKIA{line}"), None),
         ] {
             assert_eq!(judge("notes", &content), expected, "{content}");
+        }
+    }
+
+    #[test]
+    fn the_content_clears_a_suspicious_name_only_if_it_is_known_to_be_public() {
+        let public = "-----BEGIN PGP PUBLIC KEY BLOCK-----\nAAAA\n-----END PGP PUBLIC KEY BLOCK-----\n";
+        for (name, content, expected) in [
+            ("pgp.key", public, None),
+            ("pgp.key", &*format!("{public}-----BEGIN OpenVPN Static key V1-----"), Some(Warn)),
+            ("credentials.json", r#"{"title": "Your logins", "form": {"save": "Save", "hint": "密码"}}"#, None),
+            ("locales/de/credentials.json", r#"{"password": "Passwort"}"#, None),
+            ("locales/credentials.json", r#"{"password": "a1b2c3"}"#, Some(Warn)),
+            ("credentials.json", r#"{"password": "correct horse battery"}"#, Some(Warn)),
+            ("credentials.json", r#"{"user": "Ada Lovelace", "password": "engine"}"#, Some(Warn)),
+        ] {
+            assert_eq!(judge(name, content), expected, "{content}");
         }
     }
 

@@ -33,7 +33,18 @@ const TAR_MAGIC_OFFSET: usize = 257;
 const SERVER_SCHEMES: [&str; 9] = ["amqp", "mariadb", "mongodb", "mssql", "mysql", "nats", "postgres", "redis", "smtp"];
 
 /// What manuals write in place of a password.
-const SAMPLE_PASSWORDS: [&str; 6] = ["mypassword", "pass", "passwd", "password", "pwd", "secret"];
+const SAMPLE_PASSWORDS: [&str; 10] = [
+    "changeme",
+    "example",
+    "mypassword",
+    "mysecretpassword",
+    "pass",
+    "passwd",
+    "password",
+    "pwd",
+    "secret",
+    "yourpassword",
+];
 
 /// How the dumps of PostgreSQL, Redis and SQLite start.
 const DUMP_STARTS: [&str; 3] = ["PGDMP", "REDIS00", "PRAGMA foreign_keys=OFF;"];
@@ -55,9 +66,8 @@ const BACKUP_WORDS: [&str; 4] = ["backup", "backups", "dump", "dumps"];
 /// What the file is, if it is private. `is_harmless` is the result of [`has_harmless_content`].
 pub(super) fn classify(file: &SourceFile, is_harmless: bool) -> Option<&'static str> {
     let name = Path::new(&file.path[1..]);
-    let policy =
-        if is_harmless { credentials::classify_name(name) } else { credentials::classify_file(name, &file.location) };
-    if policy.is_some() {
+    let is_suspect = !is_harmless || credentials::classify_name(name).is_some();
+    if is_suspect && credentials::classify_file(name, &file.location).is_some() {
         return Some(CREDENTIALS);
     }
     if has_backup_name(&file.path.to_lowercase()) {
@@ -122,7 +132,8 @@ fn has_url_with_password(text: &str) -> bool {
         let (login, address) = text[at + "://".len()..].split(ends_authority).next()?.rsplit_once('@')?;
         let password = login.split_once(':')?.1.to_lowercase();
         let host = address.split(':').next()?;
-        let is_sample = SAMPLE_PASSWORDS.contains(&password.as_str())
+        let letters = password.replace('3', "e").replace('0', "o").replace('4', "a").replace(['_', '-'], "");
+        let is_sample = SAMPLE_PASSWORDS.contains(&letters.as_str())
             || password.starts_with(['$', '{', '[', '&'])
             || password.chars().all(|sign| "x*.".contains(sign))
             || ["localhost", "127.0.0.1"].contains(&host)
@@ -180,7 +191,8 @@ mod tests {
             assert!(has_url_with_password(text), "{text}");
         }
         let harmless = "postgres://u@db postgres://db:5432/a@b postgres://u:password@db mysql://u:${PASSWORD}@db \
-                        mysql://u:***@db redis://u:a1@localhost amqp://u:a1@mq.example.com https://a:b@c";
+                        mysql://u:***@db redis://u:a1@localhost amqp://u:a1@mq.example.com https://a:b@c \
+                        postgres://admin:s3cr3t@db";
         assert!(!has_url_with_password(harmless));
     }
 }
