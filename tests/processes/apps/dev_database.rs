@@ -16,6 +16,22 @@ use super::EXE;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/leaderboard");
 
+/// Its own driver must reach the database from its sandbox, without an entry in `egress`.
+const PROGRAM: &str = r#"
+[function.shop]
+runtime = "python"
+command = "python3 -m http.server $PORT"
+container = true
+secrets = ["database-url"]
+before-release = """python3 -c "
+import os, socket, urllib.parse
+url = urllib.parse.urlparse(os.environ['DATABASE_URL'])
+socket.create_connection((url.hostname, url.port))" """
+
+[database.db]
+secret = "database-url"
+"#;
+
 /// The API, the peer address, PostgreSQL and the gateway of one node, at the same offset.
 pub(super) fn reserve_ports() -> (u16, Vec<Port>) {
     loop {
@@ -66,6 +82,9 @@ async fn dev_runs_postgres_for_the_example_and_keeps_its_rows() {
         assert_eq!(put(format!("ada/points/{points}")).await, (200, json!({"points": 42, "rank": 1})));
     }
     assert_eq!(put("late/points/1".into()).await.0, 409);
+    let program = tempfile::tempdir().unwrap();
+    std::fs::write(program.path().join("onrush.toml"), PROGRAM).unwrap();
+    onrush(&["up", "-n", "other", "-f", program.path().to_str().unwrap()]).await.success();
 
     kill_process(Pid::from_raw(dev.id().unwrap().cast_signed()).unwrap(), Signal::INT).unwrap();
     assert!(timeout(TIMEOUT * 2, dev.wait()).await.unwrap().unwrap().success());

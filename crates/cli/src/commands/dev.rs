@@ -17,7 +17,7 @@ use onrush_project::ScratchDirectory;
 use onrush_types::Code;
 use tokio::{task::JoinSet, time::timeout};
 
-pub(super) use self::databases::request_database;
+pub(super) use self::databases::{find_database_egress, request_database};
 use self::{
     databases::DevDatabases,
     node_process::{NodeOptions, NodeProcess},

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     args::{OutputFormat, UpArgs},
     client::{ApiClient, parse_function_name},
-    commands::{CommandContext, db, routes, triggers},
+    commands::{CommandContext, db, dev, routes, triggers},
     error::CliError,
     output,
     progress::ProgressReporter,
@@ -74,7 +74,7 @@ pub(super) async fn run(
     context: &CommandContext,
     client: &ApiClient,
     manifest: &Manifest,
-    functions: Vec<FunctionToDeploy>,
+    mut functions: Vec<FunctionToDeploy>,
     only: Option<&str>,
     flags: ReleaseFlags,
 ) -> Result<(), CliError> {
@@ -87,7 +87,7 @@ pub(super) async fn run(
     let mut request = ReleaseAppRequest {
         prune: flags.prune,
         expected_release: flags.baseline.and_then(|baseline| baseline.release).filter(|_| only.is_none()),
-        databases: prepare_databases(context, manifest, &functions, only).await.map_err(note_no_change)?,
+        databases: prepare_databases(context, manifest, &mut functions, only).await.map_err(note_no_change)?,
         ..build_request(manifest, &namespace, &functions, only)?
     };
 
@@ -159,7 +159,7 @@ fn withhold_migrations(request: &mut ReleaseAppRequest, planned: &ReleaseDone) {
 async fn prepare_databases(
     context: &CommandContext,
     manifest: &Manifest,
-    functions: &[FunctionToDeploy],
+    functions: &mut [FunctionToDeploy],
     only: Option<&str>,
 ) -> Result<Vec<ReleaseDatabase>, CliError> {
     let namespace = routes::manifest_namespace(context)?;
@@ -169,7 +169,26 @@ async fn prepare_databases(
         let name = DatabaseName::new(namespace.clone(), name.clone());
         databases.push(Box::pin(db::prepare_database(context, manifest, &name, database)).await?);
     }
+    allow_local_databases(context, manifest, functions).await?;
     Ok(databases)
+}
+
+/// A manifest cannot know the address of a database that `onrush dev` has created, so a function with its own driver
+/// and the database's secret gets that entry of `egress`.
+async fn allow_local_databases(
+    context: &CommandContext,
+    manifest: &Manifest,
+    functions: &mut [FunctionToDeploy],
+) -> Result<(), CliError> {
+    let Some(api_port) = context.connection.loopback_port() else { return Ok(()) };
+    let is_url = |secret: &String| manifest.databases.values().any(|database| database.spec.secret.as_str() == secret);
+    for FunctionToDeploy { spec, .. } in functions {
+        if spec.has_processes() && spec.secrets.iter().any(is_url) {
+            let entry = dev::find_database_egress(api_port).await?.filter(|entry| !spec.egress.contains(entry));
+            spec.egress.extend(entry);
+        }
+    }
+    Ok(())
 }
 
 fn build_request(

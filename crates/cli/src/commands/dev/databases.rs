@@ -3,6 +3,7 @@
 //!
 //! They meet at an abstract Unix socket, named after the port of the node's API. It has the scope of that port, and
 //! vanishes with the process. A request is the secret's namespace and name; the response is a refusal, or empty.
+//! The response to [`PORT_REQUEST`] is the port of the server, if that runs.
 
 use std::{
     path::{Path, PathBuf},
@@ -28,20 +29,33 @@ use crate::{client::ApiClient, error::CliError, manifest_file, output};
 /// Longer than any secret's name.
 const MAX_REQUEST_BYTES: u64 = 256;
 
+const PORT_REQUEST: &str = "port";
+
 /// How long a client may take to send the name.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// If the API on this port of the loopback interface belongs to an `onrush dev` of this user, makes it set the secret
 /// of a database, unless that exists.
 pub(crate) async fn request_database(api_port: u16, secret: &SecretName) -> Result<(), CliError> {
-    let Some(mut stream) = UnixStream::connect(socket_name(api_port)).await.ok().filter(is_same_user) else {
-        return Ok(());
-    };
-    stream.write_all(format!("{} {}", secret.namespace, secret.name).as_bytes()).await?;
-    stream.shutdown().await?;
-    let mut refusal = String::new();
-    stream.read_to_string(&mut refusal).await?;
+    let refusal = send_request(api_port, &format!("{} {}", secret.namespace, secret.name)).await?;
     if refusal.is_empty() { Ok(()) } else { Err(CliError::new(Code::Conflict, refusal)) }
+}
+
+/// The entry of `egress` for the databases of such an `onrush dev`, if it has any.
+pub(crate) async fn find_database_egress(api_port: u16) -> Result<Option<String>, CliError> {
+    let port = send_request(api_port, PORT_REQUEST).await?.parse::<u16>().ok();
+    Ok(port.map(|port| format!("postgres://127.0.0.1:{port}")))
+}
+
+/// The response is empty if the API belongs to no `onrush dev`.
+async fn send_request(api_port: u16, request: &str) -> Result<String, CliError> {
+    let mut response = String::new();
+    if let Some(mut stream) = UnixStream::connect(socket_name(api_port)).await.ok().filter(is_same_user) {
+        stream.write_all(request.as_bytes()).await?;
+        stream.shutdown().await?;
+        stream.read_to_string(&mut response).await?;
+    }
+    Ok(response)
 }
 
 /// The databases of one `onrush dev`.
@@ -81,7 +95,11 @@ impl DevDatabases {
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };
-            let Some(secret) = read_request(&mut stream).await else { continue };
+            let Some(request) = read_request(&mut stream).await else { continue };
+            if request == PORT_REQUEST && self.server.is_some() {
+                drop(stream.write_all(self.port.to_string().as_bytes()).await);
+            }
+            let Some(secret) = parse_secret(&request) else { continue };
             if let Err(error) = Box::pin(self.provide(self.listeners[index].1, &secret)).await {
                 output::print_note(format_args!("warning: {}", error.message()));
                 drop(stream.write_all(error.message().as_bytes()).await);
@@ -133,9 +151,13 @@ fn has_project_with_databases() -> bool {
     manifest_file::read_if_present().is_some_and(|manifest| !manifest.databases.is_empty())
 }
 
-async fn read_request(stream: &mut UnixStream) -> Option<SecretName> {
+async fn read_request(stream: &mut UnixStream) -> Option<String> {
     let mut request = String::new();
     timeout(REQUEST_TIMEOUT, stream.take(MAX_REQUEST_BYTES).read_to_string(&mut request)).await.ok()?.ok()?;
+    Some(request)
+}
+
+fn parse_secret(request: &str) -> Option<SecretName> {
     let (namespace, name) = request.split_once(' ')?;
     Some(SecretName::new(namespace.parse().ok()?, name.parse().ok()?))
 }
