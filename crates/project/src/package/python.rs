@@ -102,6 +102,7 @@ fn install_plan(
     let distributions = distributions::read(&installed)?;
     distributions::check(&distributions, plan, target, report)?;
     scripts::adapt_to_nodes(&installed, target.minor)?;
+    scripts::hide_packages_of_nodes(&installed)?;
 
     let package = PackageEntries::collect(folder.path())?;
     if !package.credentials.is_empty() {

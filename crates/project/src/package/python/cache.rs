@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Raise it when the same inputs give another zip.
-const FORMAT: u8 = 4;
+const FORMAT: u8 = 5;
 
 /// The limit of all zips and folders together.
 const CACHE_BYTES: u64 = 4 << 30;

@@ -29,6 +29,13 @@ pub(super) fn adapt_to_nodes(installed: &Path, minor: u8) -> io::Result<()> {
     Ok(())
 }
 
+/// Libraries import optional packages if they can, and those of a node may not fit the project's versions. Python runs
+/// this module at each start, unless the project or a dependency has its own.
+pub(super) fn hide_packages_of_nodes(installed: &Path) -> io::Result<()> {
+    let path = installed.join("sitecustomize.py");
+    if path.is_file() { Ok(()) } else { fs::write(path, include_str!("sitecustomize.py")) }
+}
+
 /// Adds the command `python`. Without dependencies, a node with another version can serve the function too.
 pub(super) fn write_launcher(installed: &Path, minor: u8) -> io::Result<()> {
     let scripts = installed.join("bin");
