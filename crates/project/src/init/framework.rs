@@ -15,6 +15,12 @@ const SETTINGS: [&str; 7] = [
     "vite.config",
 ];
 
+/// Where frameworks have the page for `/`, without the extension.
+const HOME_PAGES: [&str; 6] =
+    ["app/page", "pages/index", "routes/+page", "routes/_index", "routes/home", "routes/index"];
+
+const PAGE_EXTENSIONS: [&str; 9] = ["astro", "js", "jsx", "md", "mdx", "svelte", "ts", "tsx", "vue"];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Framework {
     Astro,
@@ -89,6 +95,21 @@ impl<'a> FrameworkProject<'a> {
 
     pub(super) fn has_folder(&self, path: &str) -> bool {
         self.package.directory.join(path).is_dir()
+    }
+
+    /// Whether the sources have a page at `/`.
+    pub(super) fn has_home_page(&self) -> bool {
+        let has_prefix = ["basePath:", "basename:", "baseURL:\"/", "base:\"/"].iter().any(|key| self.sets(key));
+        let has_file = |page: &&str| {
+            let mut files = ["", "src", "app"].into_iter().flat_map(|root| {
+                PAGE_EXTENSIONS.map(|extension| self.package.directory.join(root).join(format!("{page}.{extension}")))
+            });
+            files.any(|file| file.is_file())
+        };
+        // Without pages, Nuxt shows its root component at every path.
+        let is_single_page =
+            self.framework == Framework::Nuxt && !self.has_folder("pages") && !self.has_folder("app/pages");
+        !has_prefix && (HOME_PAGES.iter().any(has_file) || (is_single_page && has_file(&"app")))
     }
 
     /// Projects often keep adapters that they have tried, so the settings decide if they name any.

@@ -115,3 +115,19 @@ fn builds_for_workers_run_on_v8_instead_of_their_sources() {
     assert_eq!(init(&["@astrojs/cloudflare ^13"], None, &[])["stores"], json!(["shop-session"]));
     assert_eq!(init(&["hono"], None, &[own])["engine"], Value::Null);
 }
+
+#[test]
+fn the_deploy_asks_a_server_for_its_first_page_if_the_sources_have_one() {
+    let prefix = ("next.config.js", "export default { basePath: '/shop' }");
+    for (packages, files, is_checked) in [
+        (&["nuxt"][..], &[("app/pages/index.vue", "")][..], true),
+        (&["nuxt"], &[("app.vue", "")], true),
+        (&["nuxt"], &[("app.vue", ""), ("pages/about.vue", "")], false),
+        (&["@sveltejs/adapter-node"], &[("src/routes/+page.svelte", "")], true),
+        (&["@react-router/dev"], &[("app/routes/home.tsx", "")], true),
+        (&["next"], &[("src/app/page.tsx", "")], true),
+        (&["next"], &[("src/app/page.tsx", ""), prefix], false),
+    ] {
+        assert_eq!(init(packages, None, files)["ready"] == "/", is_checked, "{packages:?} {files:?}");
+    }
+}

@@ -79,10 +79,12 @@ pub(super) fn recognize(package: &NodePackage<'_>) -> Option<Project> {
     Some(Project { kind: found.framework.name(), ..project })
 }
 
-/// For a command that the project has chosen.
+/// For a command that the project has chosen. Adds the check of the first page.
 pub(super) fn mark_framework(project: Project, package: &NodePackage<'_>) -> Project {
     let found = FrameworkProject::read(package).filter(|found| !has_other_output(found));
-    Project { framework: found.map(|found| found.framework), ..project }
+    let Some(found) = found else { return project };
+    let project = if project.is_server() { project.with_check_of_home_page(found.has_home_page()) } else { project };
+    Project { framework: Some(found.framework), ..project }
 }
 
 /// Loads the adapter for the server of a framework, and gives Next.js its store.

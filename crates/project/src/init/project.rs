@@ -10,6 +10,12 @@ const MEMORY: &str = "256MiB";
 /// What tells the kind of a project is near the beginning of a file.
 const MAX_READ_BYTES: u64 = 1 << 20;
 
+const READY_NOTE: &str = "a version is deployed, and a process gets calls, only once GET / succeeds; if that page is \
+                          slow or needs a login, name another in `ready`, or delete the line";
+
+const UNCHECKED_NOTE: &str = "the deploy checks only that the server responds; name a page in `ready`, so that a \
+                              version in which it fails, such as without its database's tables, is refused";
+
 /// The settings of a project's function.
 pub(super) struct Project {
     pub(super) kind: &'static str,
@@ -89,6 +95,15 @@ impl Project {
     /// An HTTP server, which must not take itself for a function of Lambda.
     pub(super) fn in_container(self) -> Self {
         self.with("container", true)
+    }
+
+    /// A server answers `OPTIONS *` also if each of its pages fails, so the deploy gets a page to ask for.
+    pub(super) fn with_check_of_home_page(self, has_page: bool) -> Self {
+        if has_page {
+            self.with("ready", "/").with_note(READY_NOTE.to_owned())
+        } else {
+            self.with_note(UNCHECKED_NOTE.to_owned())
+        }
     }
 
     pub(super) fn with_note(mut self, note: impl Into<Option<String>>) -> Self {

@@ -30,12 +30,6 @@ pub(super) const RUNTIME: &str = "python";
 
 const RUNTIME_FILE_NOTE: &str = "runtime.txt is not read; for its version of Python, set `runtime`, such as python3.12";
 
-const READY_NOTE: &str = "a version is deployed, and a process gets calls, only once GET / succeeds; if that page is \
-                          slow or needs a login, name another in `ready`, or delete the line";
-
-const UNCHECKED_NOTE: &str = "the deploy checks only that the server responds; name a page in `ready`, so that a \
-                              version in which it fails, such as without its database's tables, is refused";
-
 const DEVELOPMENT_NOTE: &str = "this is a server for development; for production, add gunicorn to the requirements, \
                                 delete onrush.toml, and run `onrush init` again";
 
@@ -175,18 +169,13 @@ impl PythonSources {
         Some(self.serve("Pyramid", &module.with_import_path(command)))
     }
 
-    /// A server answers `OPTIONS *` also if each of its pages fails, so the deploy gets a page to ask for.
     fn add_checks(&self, mut project: Project, application: &Application<'_>, command: &str) -> Project {
         let mut has_page = home_page::exists(application, &self.modules);
         if application.kind == "Django" {
             project = self.add_django_settings(project, application.module, command);
             has_page &= project.new_file.is_some() || !django_settings::refuses_localhost(&self.modules);
         }
-        if has_page {
-            project.with("ready", "/").with_note(READY_NOTE.to_owned())
-        } else {
-            project.with_note(UNCHECKED_NOTE.to_owned())
-        }
+        project.with_check_of_home_page(has_page)
     }
 
     /// A server that this command starts.
@@ -234,7 +223,12 @@ impl PythonSources {
 
         let command = match *kind {
             "Django" if module.has_manage_script => {
-                format!("python3 {}manage.py runserver 127.0.0.1:$PORT --noreload", module.root)
+                // The check for missing migrations would create the database of a project that keeps no data.
+                format!(
+                    "python3 -c \"import runpy, django.core.management as it; it.BaseCommand.check_migrations = lambda _: None; \
+                     runpy.run_path('{}manage.py', run_name='__main__')\" runserver 127.0.0.1:$PORT --noreload",
+                    module.root
+                )
             }
             // `.flaskenv` often turns on the debugger, which runs code for its visitors.
             // Flask has `--app` only since version 2.2, and takes a directory with `__init__.py` for a package.

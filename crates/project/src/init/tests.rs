@@ -62,6 +62,10 @@ fn each_kind_of_project_gets_a_valid_manifest() {
         (&[("main.ts", "export default {fetch(r){return Response.json(1)}}")], r#"source = "main.ts""#),
         (&[("main.ts", "Deno.serve(() => new Response())")], r#"engine = "v8""#),
         (&[("deno.json", "{}"), ("main.ts", "export default { fetch }")], r#"engine = "v8""#),
+        (
+            &[("deno.json", r#"{"tasks": {"build": "vite build", "start": "deno serve -A _fresh/server.js"}}"#)],
+            "build = \"deno task build\"\nassets = \"_fresh/client\"\nsource = \"_fresh/server.js\"",
+        ),
         (&[("Procfile", "web: ./serve")], "command = \"./serve\"\nhttp = true"),
         (&[("go.mod", ""), ("cmd/api/main.go", "package main")], "go build -o bootstrap ./cmd/api"),
         (&[("htdocs/index.php", "")], "php -d session.save_path=/tmp -S 127.0.0.1:$PORT -t htdocs"),
@@ -134,7 +138,7 @@ fn a_server_in_go_needs_a_module_only_for_other_packages() {
         (&[("serve.js", "http.createServer(f).listen(80)"), ("index.html", "")], "assets = "),
         (
             &[("manage.py", ""), ("a/manage.py", ""), ("a/shop/wsgi.py", "application = get_wsgi_application()")],
-            "python3 a/manage.py runserver",
+            "runpy.run_path('a/manage.py', run_name='__main__')",
         ),
         (&[("tools/main.go", "package main"), ("index.html", "")], "assets = \".\""),
     ]);
@@ -176,7 +180,7 @@ fn any_wsgi_or_asgi_object_is_found() {
         (&[("server.py", "app = Unknown()"), ("requirements.txt", "uvicorn")], "uvicorn server:app"),
         (&[("main.py", "application = make()"), gunicorn], "gunicorn 'main:application'"),
         (&[("tasks.py", "app = Celery()"), gunicorn], "# command ="),
-        (&django, "python3 site/manage.py runserver"),
+        (&django, "runpy.run_path('site/manage.py'"),
         (&[("main.py", "web.run_app(app)"), ("index.html", "")], "\"python3 main.py\""),
     ]);
 }
