@@ -11,6 +11,7 @@ mod ignore_rules; // .gitignore, .onrushignore and .git
 pub mod inspection; // what zips, bundles and build contexts contain
 pub(crate) mod next_build; // where a build of Next.js has its parts
 pub mod node_modules; // whether they match the project and its lock
+pub mod node_version; // what a project asks for
 pub(crate) mod package_zip; // zips, and the digests of earlier ones
 pub mod python; // the dependencies of a project, as a zip of their own
 mod split; // the parts of a large package

@@ -487,3 +487,28 @@ async fn markers_are_evaluated_for_the_nodes() {
     let plan = shop.run(Tools::OnlyPip, &[EXE, "up", "--dry-run"]).await.success();
     assert!(plan.contains("  app.py\n") && plan.contains("  dependency backport 1\n"), "{plan}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_function_with_its_own_dependencies_does_not_see_those_of_the_node() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.publish_all("public", 1);
+    // The node's Python has pip, which installs them.
+    shop.write("app.py", "import importlib.util as it\ndef run(*_): return bool(it.find_spec('pip'))");
+    assert_eq!(shop.deploy(Tools::OnlyPip).await, "true");
+    shop.write("requirements.txt", "helper");
+    assert_eq!(shop.deploy(Tools::OnlyPip).await, "false");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_interpreter_than_the_project_asks_for_is_refused() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.write("requirements.txt", "");
+    shop.write("pyproject.toml", "[project]\nname = 'shop'\nversion = '1'\nrequires-python = '>=3.25'");
+    shop.assert_refused(Tools::OnlyPip, "requires Python >=3.25").await;
+
+    shop.write("onrush.toml", "[function.shop]\nruntime = 'nodejs'\nhandler = 'app.run'\n");
+    shop.write(".nvmrc", "98");
+    shop.assert_refused(Tools::OnlyPip, ".nvmrc asks for Node.js 98").await;
+    shop.replace("onrush.toml", "'nodejs'", "'nodejs98.x'");
+    shop.assert_refused(Tools::OnlyPip, "older than nodejs98.x").await;
+}

@@ -9,7 +9,7 @@
 
 mod before_release; // the command of a new version
 mod copies; // code is on a majority of the voters at its commit
-mod file_rules; // which programs get a read-only package
+pub(super) mod file_rules; // which programs get a read-only package
 mod parts; // the parts of large code and of large sites
 mod progress; // the steps that users see
 mod trial; // code is tried before its commit

@@ -8,11 +8,13 @@ use std::collections::{HashMap, HashSet, hash_map::Entry};
 use onrush_catalog::Catalog;
 use onrush_image::{ImageError, ImageReference, SourceImage, host_architecture};
 use onrush_runtime::PythonPlatform;
-use onrush_types::{Code, Digest, FunctionName, FunctionSpec, ImageRef, Language, ManagedRuntime, RuntimeKind};
+use onrush_types::{
+    Code, Digest, Feature, FunctionName, FunctionSpec, ImageRef, Language, ManagedRuntime, RuntimeKind,
+};
 
 pub(crate) use self::base_images::ArchivedImages;
 use self::base_images::may_be_from;
-use super::{AnnouncedArtifact, DeployRequest, Progress, WARNING_STEP};
+use super::{AnnouncedArtifact, DeployRequest, Progress, WARNING_STEP, deploy::file_rules::gets_new_rules};
 use crate::{Api, ApiError};
 
 impl From<ImageError> for ApiError {
@@ -121,28 +123,51 @@ impl Api {
         self.add_base_image_of_release(deploy, &mut HashMap::new(), progress).await
     }
 
-    /// The same for one of several functions. `fetched` has the outcomes so far by name, so that all get the same one.
+    /// Refuses the nodes' own interpreter if it is older than a new version names, since its code may not run there.
+    async fn check_interpreter(
+        &self,
+        deploy: &DeployRequest,
+        wanted: ManagedRuntime,
+        progress: &Progress,
+    ) -> Result<(), ApiError> {
+        let found = self.find_interpreter(wanted).await?;
+        if wanted.version.is_none() || found == wanted {
+            progress.report("using", format!("the nodes' own {found}"));
+            return Ok(());
+        }
+
+        let catalog = self.catalog(false).await?;
+        if found.version < wanted.version
+            && catalog.level().supports(Feature::NoOlderInterpreters)
+            && gets_new_rules(&catalog, &deploy.name, &deploy.spec)
+        {
+            return Err(ApiError::bad_request(format!(
+                "runtime: the nodes have {found}, which is older than {wanted}. Give them a base image for {wanted} \
+                 ([tune.api] base-images), or set runtime = \"{found}\" to use theirs"
+            )));
+        }
+        let why = format!("{wanted} has no base image ([tune.api] base-images), so the nodes' own {found} serves");
+        tracing::warn!(function = %deploy.name, %wanted, %found, "another version of the interpreter serves");
+        progress.report(WARNING_STEP, why);
+        Ok(())
+    }
+
+    /// The same as [`Self::add_base_image`] for one of several functions.
+    /// `fetched` has the outcomes so far by name, so that all get the same one.
     pub(super) async fn add_base_image_of_release(
         &self,
         deploy: &mut DeployRequest,
         fetched: &mut HashMap<String, Result<ImageRef, ApiError>>,
         progress: &Progress,
     ) -> Result<(), ApiError> {
-        let process = &mut deploy.spec.process;
-        let Some(wanted) = process.managed.filter(|_| process.image.is_none()) else { return Ok(()) };
-        let Some((_, name)) = self.base_image_of(wanted) else {
-            let found = self.find_interpreter(wanted).await?;
-            if wanted.version.is_none() || found == wanted {
-                progress.report("using", format!("the nodes' own {found}"));
-            } else {
-                let why =
-                    format!("{wanted} has no base image ([tune.api] base-images), so the nodes' own {found} serves");
-                tracing::warn!(function = %deploy.name, %wanted, %found, "another version of the interpreter serves");
-                progress.report(WARNING_STEP, why);
-            }
+        let Some(wanted) = deploy.spec.process.managed.filter(|_| deploy.spec.process.image.is_none()) else {
             return Ok(());
         };
+        let Some((_, name)) = self.base_image_of(wanted) else {
+            return self.check_interpreter(deploy, wanted, progress).await;
+        };
 
+        let process = &mut deploy.spec.process;
         let outcome = match fetched.entry(name.to_owned()) {
             Entry::Occupied(known) => known.get().clone(),
             Entry::Vacant(unknown) => {

@@ -7,7 +7,10 @@ use serde_json::Value;
 use super::project::{Project, contains_any, is_word, read_text};
 use crate::{
     ProjectError,
-    package::node_modules::{IF_NOT_INSTALLED, find_lock, list_locks},
+    package::{
+        node_modules::{IF_NOT_INSTALLED, find_lock, list_locks},
+        node_version::NodeRequirement,
+    },
 };
 
 /// Entries without their extensions, the likeliest first.
@@ -96,9 +99,7 @@ impl<'a> NodePackage<'a> {
 
     /// The runtime with the project's major version, or a note if the project asks for anything else.
     fn choose_runtime(&self) -> (String, Option<String>) {
-        let pins = [".node-version", ".nvmrc"].map(|name| read_text(&self.directory.join(name)));
-        let engine = self.json["engines"]["node"].as_str();
-        let wanted = pins.iter().map(|text| text.trim()).chain(engine).find(|text| !text.is_empty());
+        let wanted = NodeRequirement::read(self.directory).map(|requirement| requirement.text);
         let Some(wanted) = wanted else { return ("nodejs".to_owned(), None) };
 
         let major = wanted.trim_start_matches(['v', '^', '~']).split('.').next().and_then(|it| it.parse::<u8>().ok());

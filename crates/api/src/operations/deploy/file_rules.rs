@@ -13,19 +13,32 @@ pub(in crate::operations) fn apply_file_rules(catalog: &Catalog, name: &Function
     if spec.runtime != RuntimeKind::Process {
         return;
     }
-    if spec.annotations.keys().any(|key| key.starts_with(LAMBDA_PREFIX) || key == OPENFAAS_IMAGE) {
+    if is_of_other_api(spec) {
         spec.process.read_only_image = false;
         return;
     }
 
-    let stated = without_rules(spec);
-    let versions = catalog.functions.get(name).map(|function| function.versions.values());
-    if let Some(retained) = versions.into_iter().flatten().rfind(|version| without_rules(&version.spec) == stated) {
-        spec.process = retained.spec.process.clone();
+    if let Some(retained) = find_retained(catalog, name, spec) {
+        spec.process = retained.process.clone();
         return;
     }
     spec.process.scratch.get_or_insert_default();
     spec.process.read_only_image = spec.process.image.is_some() && catalog.level().supports(Feature::ReadOnlyImages);
+}
+
+/// Whether the rules for new versions apply to this one.
+pub(in crate::operations) fn gets_new_rules(catalog: &Catalog, name: &FunctionName, spec: &FunctionSpec) -> bool {
+    !is_of_other_api(spec) && find_retained(catalog, name, spec).is_none()
+}
+
+fn is_of_other_api(spec: &FunctionSpec) -> bool {
+    spec.annotations.keys().any(|key| key.starts_with(LAMBDA_PREFIX) || key == OPENFAAS_IMAGE)
+}
+
+fn find_retained<'c>(catalog: &'c Catalog, name: &FunctionName, spec: &FunctionSpec) -> Option<&'c FunctionSpec> {
+    let stated = without_rules(spec);
+    let versions = catalog.functions.get(name)?.versions.values();
+    versions.map(|version| &version.spec).rfind(|retained| without_rules(retained) == stated)
 }
 
 /// The spec as a client states it.

@@ -11,6 +11,7 @@ use onrush_project::{
         adapters::Adapter,
         assets::PackedSite,
         inspection, node_modules,
+        node_version::NodeRequirement,
         python::{self, PythonPlatform, PythonProject, VersionPin},
     },
 };
@@ -195,6 +196,9 @@ impl FunctionToDeploy {
         }
 
         let platform = describe_platform(context, runtime.managed()).await?;
+        if let Ok(ManagedRuntime { language: Language::Node, version: Some(served) }) = platform.runtime.parse() {
+            function.check_node_version(path, served)?;
+        }
         if let Ok(ManagedRuntime { language: Language::Python, version }) = platform.runtime.parse() {
             let project = PythonProject::read(path)?;
             let minor = function.choose_python(context, &project, version).await?;
@@ -218,6 +222,18 @@ impl FunctionToDeploy {
             function.files.extend(dependencies);
         }
         Ok(function)
+    }
+
+    /// As for Python, a `runtime` with a version takes precedence over the project's own files.
+    fn check_node_version(&self, source: &Path, served: u8) -> Result<(), CliError> {
+        let Some(requirement) = NodeRequirement::find(source) else { return Ok(()) };
+        let Some(named) = self.spec.process.managed.and_then(|runtime| runtime.version) else {
+            return Ok(requirement.check(served)?);
+        };
+        if let Some(problem) = requirement.describe_lack(named.max(served)) {
+            output::print_note(format_args!("warning: {}: {problem}", self.name));
+        }
+        Ok(())
     }
 
     /// The minor version of Python that will run the function. `served` is what the nodes have for its `runtime`. If

@@ -23,6 +23,9 @@ use crate::{Note, ProjectError, Report};
 pub(super) const PYPROJECT: &str = "pyproject.toml";
 const PYTHON_VERSION: &str = ".python-version";
 
+/// How far a range is searched for a newer Python that it allows.
+const MINOR_VERSIONS_AHEAD: u8 = 20;
+
 /// Locks that are not read, each with a way to get a `requirements.txt`.
 const OTHER_LOCKS: [(&str, &str); 3] = [
     ("requirements.lock", "write one with the line `-r requirements.lock`"),
@@ -116,10 +119,12 @@ impl PythonProject {
             )),
             (Ok(Some(lowest)), _) => return Ok(reported.unwrap_or(lowest)),
         };
-        if !self.has(REQUIREMENTS) {
+        let allows = |minor| version::find_lowest_patch(specifier, minor).is_ok_and(|lowest| lowest.is_some());
+        let is_too_old = (minor..minor.saturating_add(MINOR_VERSIONS_AHEAD)).any(allows);
+        if is_too_old || !self.has(REQUIREMENTS) {
             return Err(error);
         }
-        // `pip install -r` does not mind either.
+        // Upper bounds are rarely needed, and `pip install -r` does not mind them either.
         report(Note::Warning(error.to_string()));
         Ok(reported.unwrap_or(0))
     }
