@@ -65,7 +65,7 @@ pub(crate) async fn send(
         // The connection outlives the deadline, and so do the queries and calls that its messages cause.
         parent.deadline = None;
     }
-    let lease = lease.running(parent);
+    let mut lease = lease.running(parent);
     if let Ok(id) = HeaderValue::try_from(id.to_string()) {
         request.headers_mut().insert(INVOCATION_ID, id);
     }
@@ -86,6 +86,7 @@ pub(crate) async fn send(
                     tag_response(reply.headers_mut());
                     reply_watch.finish(true);
                     permits.set_needs_core(false);
+                    lease.continue_after_head();
                     return upgrade::connect(reply, from_client, (lease, permits)).await;
                 }
                 declined => declined,
@@ -114,7 +115,7 @@ pub(crate) async fn send(
 fn pass_on(
     template: &ProcessTemplate,
     mut response: http::Response<ResponseBody>,
-    lease: ProcessLease,
+    mut lease: ProcessLease,
     permits: CallPermits,
 ) -> Result<http::Response<Body>, InvokeError> {
     if template.files.script.is_some() {
@@ -130,6 +131,9 @@ fn pass_on(
     remove_ignored_length(response.headers_mut());
     if let Some(bytes) = response.body().as_whole() {
         return Ok(response.map(|_| Body::whole(bytes)));
+    }
+    if !http_body::Body::is_end_stream(response.body()) {
+        lease.continue_after_head();
     }
     let liveness = Arc::clone(&lease.instance().liveness);
     let response = response.map(|body| Body::stream(ServerBody { body, liveness }));

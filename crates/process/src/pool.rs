@@ -54,7 +54,7 @@ impl ProcessPool {
     pub(crate) fn new(template: ProcessTemplate, function: FunctionName, version: VersionNumber) -> Arc<Self> {
         let template = Arc::new(template);
         let state = PoolState::new(&template);
-        let capacity = state.capacity().min(Semaphore::MAX_PERMITS);
+        let capacity = state.max_capacity().min(Semaphore::MAX_PERMITS);
         let permits = Arc::new(Semaphore::new(capacity));
         let state = Mutex::new(state);
         Arc::new(Self {
@@ -137,7 +137,8 @@ impl ProcessPool {
 
     fn lease(self: &Arc<Self>, instance: Arc<ProcessInstance>) -> ProcessLease {
         self.start_sampling();
-        ProcessLease { pool: Arc::clone(self), instance, since: Instant::now(), is_reusable: true, call_key: None }
+        let pool = Arc::clone(self);
+        ProcessLease { pool, instance, since: Instant::now(), is_reusable: true, is_answered: false, call_key: None }
     }
 
     /// Starts processes for waiting calls, and those that are kept warm.
@@ -255,6 +256,7 @@ pub(crate) struct ProcessLease {
     instance: Arc<ProcessInstance>,
     since: Instant,
     is_reusable: bool,
+    is_answered: bool,
     /// Set while it runs a call.
     call_key: Option<usize>,
 }
@@ -268,6 +270,18 @@ impl ProcessLease {
     pub(crate) fn record_reply(&self) {
         self.instance.liveness.record_output();
         self.pool.state.lock().demand.record_reply(self.since.elapsed());
+    }
+
+    /// The call goes on after the head of its response, and no longer counts against the limit for computing.
+    pub(crate) fn continue_after_head(&mut self) {
+        if std::mem::replace(&mut self.is_answered, true) {
+            return;
+        }
+        let mut state = self.pool.state.lock();
+        state.count_answered(&self.instance, true);
+        self.pool.publish_capacity(state.capacity());
+        drop(state);
+        self.pool.serve_waiting();
     }
 
     /// Records the call that the process runs, until the lease is dropped.
@@ -293,7 +307,12 @@ impl Drop for ProcessLease {
         if let Some(key) = self.call_key {
             self.instance.session.running.remove(key);
         }
-        let was_last = self.pool.state.lock().release(&self.instance, self.is_reusable, Instant::now());
+        let mut state = self.pool.state.lock();
+        if self.is_answered {
+            state.count_answered(&self.instance, false);
+        }
+        let was_last = state.release(&self.instance, self.is_reusable, Instant::now());
+        drop(state);
         if was_last {
             // Has no effect if the process has ended already.
             self.instance.session.end("it was discarded after a failed call");

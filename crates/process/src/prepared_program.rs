@@ -136,6 +136,10 @@ impl Prepared for PreparedProgram {
         self.pool.capacity()
     }
 
+    fn max_capacity(&self) -> usize {
+        self.pool.max_capacity()
+    }
+
     fn take_usage(&self) -> Usage {
         self.pool.take_usage()
     }
@@ -240,7 +244,7 @@ fn to_response(reply: ProcessReply, max_reply: usize) -> CallResult {
 /// Forwards a streamed reply, and keeps the process until it has sent the last byte. If the function may stream
 /// beyond its deadline, the gateway limits the time after the head.
 async fn forward(
-    lease: ProcessLease,
+    mut lease: ProcessLease,
     reply: StreamedReply,
     call: InvocationId,
     deadline: Deadline,
@@ -251,6 +255,7 @@ async fn forward(
         lease.discard_late(call);
         return drop(sender.send(Err(late_after_start(DeadlineExceeded))));
     };
+    lease.continue_after_head();
     drop(sender.send(response));
     let written = if is_streaming { Ok(written.await) } else { deadline.bound(written).await };
     lease.instance().log_waiting_output();

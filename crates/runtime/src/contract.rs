@@ -265,6 +265,11 @@ pub trait Prepared: Send + Sync {
     /// The maximum number of concurrent calls. It may follow how much the calls compute.
     fn capacity(&self) -> usize;
 
+    /// The most that [`Prepared::capacity`] can be. Open streams count against this.
+    fn max_capacity(&self) -> usize {
+        self.capacity()
+    }
+
     /// What its instances have used since the last time that this was called.
     fn take_usage(&self) -> Usage {
         Usage::default()

@@ -48,17 +48,19 @@ impl OpenStreams {
     }
 
     /// Refuses a call that asks for a stream beyond the limit. `None` for calls that are never refused: only `GET` is
-    /// safe to refuse after it has run, and streams of other methods end by themselves.
+    /// safe to refuse after it has run, and streams of other methods end by themselves. `max_calls` returns how many
+    /// calls of the version may run on this node.
     pub(crate) fn check_request(
         &self,
         call: &Invocation,
         function: &FunctionState,
+        max_calls: impl FnOnce() -> usize,
     ) -> Result<Option<StreamScope>, InvokeError> {
         if call.request.method() != Method::GET || function.namespace.is_background() {
             return Ok(None);
         }
         let scope = StreamScope([
-            (StreamHolder::Function(function.id), function.concurrency_cap()),
+            (StreamHolder::Function(function.id), max_calls().min(self.limits.function_permits)),
             (StreamHolder::Namespace(function.namespace.id), self.limits.namespace_permits),
             (StreamHolder::Node, self.limits.capacity.permits),
         ]);

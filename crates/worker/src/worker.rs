@@ -241,7 +241,7 @@ impl Worker {
         let ready = known.as_ref().and_then(|version| Some((version, version.prepared()?)));
         // Borrowed where possible, because all cores share the reference count.
         let selected;
-        let (prepared, permit, earlier_version) = match ready {
+        let (version, prepared, permit, earlier_version) = match ready {
             Some((version, prepared)) => {
                 let request = self.admission_request(&call, version, prepared, buffered_bytes);
                 let permit = match depth.filter(|_| self.admission.lacks_permit(&request)) {
@@ -251,7 +251,7 @@ impl Worker {
                     }
                     None => self.admission.admit(&request)?,
                 };
-                (prepared, permit, None)
+                (version, prepared, permit, None)
             }
             None => {
                 // Reserved first, so that calls which wait for the catalog or for a version are bounded as well.
@@ -272,11 +272,12 @@ impl Worker {
                 };
                 let number = version.definition.number;
                 let is_earlier = number != requested.definition.number;
-                selected = prepared;
-                (&selected, permit, is_earlier.then_some(EarlierVersion(number)))
+                selected = ReadyVersion { version, prepared };
+                (&selected.version, &selected.prepared, permit, is_earlier.then_some(EarlierVersion(number)))
             }
         };
-        let streams = self.open_streams.check_request(&call, permit.function())?;
+        let max_calls = || self.concurrency_cap(version, prepared.max_capacity());
+        let streams = self.open_streams.check_request(&call, permit.function(), max_calls)?;
         progress.set_admitted(permit.ticket());
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
         // without a detour over the threads that serve sockets.
@@ -313,7 +314,7 @@ impl Worker {
         let function = version.function_state.get_or_init(|| self.admission.function(&call.target.function));
         AdmissionRequest {
             function: if call.is_background() { function.background() } else { function },
-            concurrency_cap: self.concurrency_cap(version, prepared),
+            concurrency_cap: self.concurrency_cap(version, prepared.capacity()),
             body_bytes: buffered_bytes.unwrap_or(0),
             has_body: buffered_bytes != Some(0),
             deadline: call.deadline.instant(),
@@ -323,11 +324,11 @@ impl Worker {
         }
     }
 
-    /// How many calls of a version may run on this node.
-    fn concurrency_cap(&self, version: &CachedVersion, prepared: &Arc<dyn Prepared>) -> usize {
+    /// How many calls of a version may run on this node, if its runtime has this capacity.
+    fn concurrency_cap(&self, version: &CachedVersion, capacity: usize) -> usize {
         let has_cap = version.concurrency_cap().is_some();
         let cap_share = if has_cap { self.serving_nodes.share_of(version) } else { usize::MAX };
-        cap_share.min(prepared.capacity())
+        cap_share.min(capacity)
     }
 
     /// The requested version, if this node's catalog is recent enough and contains it.

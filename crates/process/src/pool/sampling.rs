@@ -26,6 +26,7 @@ pub(super) struct PoolUsage {
     is_sampling: AtomicBool,
     is_computing: AtomicBool,
     capacity: AtomicUsize,
+    max_capacity: usize,
     /// The times since the worker last took them, and the memory at the last sample.
     unreported: Mutex<SampledUsage>,
 }
@@ -36,6 +37,7 @@ impl PoolUsage {
             is_sampling: AtomicBool::new(false),
             is_computing: AtomicBool::new(false),
             capacity: AtomicUsize::new(capacity),
+            max_capacity: capacity,
             unreported: Mutex::default(),
         }
     }
@@ -51,6 +53,11 @@ impl ProcessPool {
     /// How many concurrent calls the processes can finish in time.
     pub(crate) fn capacity(&self) -> usize {
         self.usage.capacity.load(Relaxed)
+    }
+
+    /// How many concurrent calls the settings allow.
+    pub(crate) const fn max_capacity(&self) -> usize {
+        self.usage.max_capacity
     }
 
     /// Whether the processes mostly compute while they have calls.
@@ -105,9 +112,13 @@ impl ProcessPool {
         let mut state = self.state.lock();
         state.record_sample(sampled);
         self.usage.is_computing.store(state.demand.is_computing(), Relaxed);
+        self.publish_capacity(state.capacity());
+    }
+
+    pub(super) fn publish_capacity(&self, capacity: usize) {
         // The worker refuses a recursive call at the capacity, so those of callers wait in the pool instead.
         if self.template.spec.calls.is_empty() {
-            self.usage.capacity.store(state.capacity(), Relaxed);
+            self.usage.capacity.store(capacity, Relaxed);
         }
     }
 }

@@ -116,6 +116,8 @@ impl PoolLimits {
 struct PoolMember<P> {
     process: Arc<P>,
     calls: usize,
+    /// The part of `calls` that goes on after the head of its response: streams, sockets and background work.
+    answered: usize,
     idle_since: Instant,
     /// How long it had calls since the last sample, until `busy_since`.
     busy_time: Duration,
@@ -128,6 +130,10 @@ struct PoolMember<P> {
 impl<P: PooledProcess> PoolMember<P> {
     fn is_usable(&self) -> bool {
         self.is_reusable && !self.process.has_ended() && !self.process.is_blocked()
+    }
+
+    fn is_full_of_answered_calls(&self, limits: &PoolLimits) -> bool {
+        self.answered >= limits.calls
     }
 
     fn add_call(&mut self) -> Arc<P> {
@@ -195,16 +201,29 @@ impl<P, W> PoolState<P, W> {
         }
     }
 
-    /// Maximum number of concurrent calls in all processes together.
+    /// The configured number of concurrent calls in all processes together.
+    pub(super) const fn max_capacity(&self) -> usize {
+        self.limits.processes.saturating_mul(self.limits.calls)
+    }
+
+    /// The number of concurrent calls now. Only calls that wait for their head count against the limit for computing.
     pub(super) fn capacity(&self) -> usize {
-        self.max_processes().saturating_mul(self.max_calls())
+        let answered = self.members.iter().map(|member| member.answered).sum();
+        self.max_processes().saturating_mul(self.max_calls()).saturating_add(answered).min(self.max_capacity())
+    }
+
+    /// Records that a call goes on after the head of its response or, with `false`, that such a call has ended.
+    pub(super) fn count_answered(&mut self, process: &Arc<P>, is_open: bool) {
+        if let Some(member) = self.members.iter_mut().find(|member| Arc::ptr_eq(&member.process, process)) {
+            member.answered = if is_open { member.answered + 1 } else { member.answered - 1 };
+        }
     }
 
     fn max_processes(&self) -> usize {
         self.limits.processes.min(self.demand.max_processes(self.limits.cores))
     }
 
-    /// For each process.
+    /// How many calls may wait for their head in each process.
     fn max_calls(&self) -> usize {
         self.limits.calls.min(self.demand.max_calls(self.limits.call_timeout))
     }
@@ -224,6 +243,7 @@ impl<P, W> PoolState<P, W> {
             self.members.push(PoolMember {
                 process,
                 calls: 0,
+                answered: 0,
                 idle_since,
                 busy_time: Duration::ZERO,
                 busy_since: None,
@@ -269,8 +289,11 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
     /// idle and can be evicted.
     pub(super) fn acquire(&mut self) -> Option<Arc<P>> {
         self.remove_ended();
-        let max_calls = self.max_calls();
-        let free = self.members.iter_mut().filter(|member| member.is_usable() && member.calls < max_calls);
+        let max_waiting = self.max_calls();
+        let max_calls = self.limits.calls;
+        let has_room =
+            |member: &PoolMember<P>| member.calls < max_calls && member.calls - member.answered < max_waiting;
+        let free = self.members.iter_mut().filter(|member| has_room(member) && member.is_usable());
         free.min_by_key(|member| member.calls).map(PoolMember::add_call)
     }
 
@@ -345,11 +368,14 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
         }
         let PoolLimits { processes, starts, cores, .. } = self.limits;
         let usable = self.members.iter().filter(|member| member.is_usable()).count();
+        let is_serving =
+            |member: &&PoolMember<P>| member.is_usable() && !member.is_full_of_answered_calls(&self.limits);
+        let serving = self.members.iter().filter(is_serving).count();
         let allowed =
             processes.saturating_sub(self.members.len()).min(starts).min(self.pacing.concurrent_starts(cores));
         let missing = |needed: usize| needed.min(allowed).saturating_sub(self.starting);
         let for_calls = missing(self.waiting.len().div_ceil(self.max_calls()));
-        let for_cores = missing(self.max_processes().saturating_sub(usable));
+        let for_cores = missing(self.max_processes().saturating_sub(serving));
         let for_warm = missing(self.warm.saturating_sub(usable));
 
         let starts = match self.failures.backoff_left(now) {

@@ -56,7 +56,7 @@ impl Worker {
 
             for version in self.versions.called_versions() {
                 let Some((function, prepared)) = version.function_state.get().zip(version.prepared()) else { continue };
-                let cap = self.concurrency_cap(&version, prepared);
+                let cap = self.concurrency_cap(&version, prepared.capacity());
                 function.kinds().for_each(|kind| self.admission.raise_cap(kind, cap));
             }
         }

@@ -217,3 +217,43 @@ fn no_more_computing_processes_start_than_the_cores_can_serve() {
     assert_eq!(sample_with(SECOND), (3, 0));
     assert_eq!(sample_with(Duration::ZERO), (8, 1));
 }
+
+/// Its processes compute so much that the cores allow one of them, with one call that waits for its head.
+fn computing_pool(processes: &[Arc<FakeMember>], calls: usize) -> FakePool {
+    let mut pool = pool_of(processes);
+    pool.limits.calls = calls;
+    let usage = SampledUsage { computing: 80 * SECOND, runnable: 80 * SECOND, memory_bytes: 0 };
+    pool.record_sample(&[(20 * SECOND, usage)]);
+    pool.limits.cores = 1;
+    assert_eq!(pool.capacity(), 1);
+    pool
+}
+
+#[test]
+fn open_streams_do_not_count_against_the_limit_for_computing() {
+    let all = processes::<1>();
+    let mut pool = computing_pool(&all, 61);
+    for open in 1..=60 {
+        assert!(pool.acquire().is_some());
+        assert!(pool.acquire().is_none(), "a call waits for its head");
+        pool.count_answered(&all[0], true);
+        assert_eq!(pool.capacity(), open + 1);
+    }
+
+    assert!(pool.acquire().is_some());
+    pool.count_answered(&all[0], true);
+    assert!(pool.acquire().is_none(), "the configured limit counts all calls");
+}
+
+#[test]
+fn a_process_that_only_streams_does_not_keep_another_from_starting() {
+    let all = processes::<1>();
+    let mut pool = computing_pool(&all, 1);
+    assert!(pool.acquire().is_some());
+    add_waiting(&mut pool, 1);
+    let now = Instant::now();
+    assert_eq!([now, now + SECOND].map(|time| pool.plan_starts(time).starts), [0, 0]);
+
+    pool.count_answered(&all[0], true);
+    assert_eq!(pool.plan_starts(now + 2 * SECOND).starts, 1);
+}
