@@ -52,8 +52,8 @@ pub(crate) fn refuse_other_protocols(parts: &Parts) -> Result<(), InvokeError> {
     Ok(())
 }
 
-/// The client's own timeout: `x-onrush-timeout`, in milliseconds (`250`) or with units (`1s 500ms`). It can only
-/// shorten that of the function.
+/// The client's own timeout: `x-onrush-timeout`, in milliseconds (`250`) or with units (`1s 500ms`). It ends only
+/// the client's wait.
 pub(crate) fn client_timeout(headers: &HeaderMap) -> Result<Option<Duration>, InvokeError> {
     let Some(value) = headers.get(TIMEOUT) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();

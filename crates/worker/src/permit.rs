@@ -29,7 +29,7 @@ pub(crate) struct CallPermit {
     since: Instant,
     /// When the call times out; `None` if its reply may stream on after that.
     deadline: Option<Instant>,
-    /// The client allowed so little time that a timeout says nothing about what the function waits for.
+    /// Its route or caller allowed so little time that a timeout says nothing about what the function waits for.
     has_short_deadline: bool,
     compute_time: Duration,
     needs_core: bool,

@@ -139,10 +139,10 @@ async fn call_unless_busy(
     log: &mut CallLogEntry,
     request: Request<Body>,
 ) -> Result<Option<Reply>, InvokeError> {
-    let deadline = time.deadline;
+    let deadline = time.call_deadline;
     let invocation =
         Invocation { id: log.id(), target: target.target, deadline, attempt: 1, sharing: None, event: None, request };
-    match time.check_outcome(deadline.bound(gateway.invoke.invoke(invocation)).await) {
+    match time.check_outcome(time.deadline.bound(gateway.invoke.invoke(invocation)).await) {
         Ok(reply) => {
             log.set_node(&reply.node);
             Ok(Some(reply))

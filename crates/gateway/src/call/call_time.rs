@@ -15,7 +15,10 @@ pub(super) struct CallTime {
     pub(super) max_timeout: Duration,
     /// The same, or a shorter one that the client has set.
     pub(super) timeout: Duration,
+    /// When the client stops waiting, which counts as leaving.
     pub(super) deadline: Deadline,
+    /// When the function is stopped. A client cannot shorten it, or it could end a call between two writes.
+    pub(super) call_deadline: Deadline,
     /// What sets `timeout`, for error messages.
     set_by: &'static str,
 }
@@ -37,7 +40,9 @@ impl CallTime {
         } else {
             "`onrush deploy --timeout`"
         };
-        Ok(Self { max_timeout, timeout, deadline: Deadline::after(timeout), set_by })
+        let call_deadline = Deadline::after(max_timeout);
+        let deadline = client_timeout.map_or(call_deadline, |timeout| call_deadline.shrink(timeout));
+        Ok(Self { max_timeout, timeout, deadline, call_deadline, set_by })
     }
 
     /// When the deadline was set.

@@ -27,9 +27,9 @@ pub(super) async fn call_plainly(
     let limit = stream_limit(gateway, call.target.streaming, time.deadline);
     let id = log.id();
     let FunctionCall { target, function_uri, mut parts, body, mut route, .. } = *call;
-    let CallTime { max_timeout, timeout, deadline, .. } = time;
+    let CallTime { max_timeout, timeout, deadline, call_deadline, .. } = time;
     let body_size = body.size_hint().exact();
-    let check_refusals = || gateway.refusal_cache.check(&target.target, timeout, body_size);
+    let check_refusals = || gateway.refusal_cache.check(&target.target, max_timeout, body_size);
     // A repeated refusal costs least before the body is read.
     let mut checked_demand = if route.is_none() { check_refusals()? } else { None };
     let body_limit = route.as_ref().and_then(|route| route.admitted.body_limit);
@@ -47,7 +47,8 @@ pub(super) async fn call_plainly(
     }
     let request = Request::from_parts(parts, body);
     let span = tracing::debug_span!("call", invocation = %id, function = %target.target.function);
-    let invocation = Invocation { id, target: target.target, deadline, attempt: 1, sharing, event: None, request };
+    let invocation =
+        Invocation { id, target: target.target, deadline: call_deadline, attempt: 1, sharing, event: None, request };
     // Other connections read their requests first, so that calls run in a row while their code is in the processor's
     // cache. Under load this saves a tenth of a small call; a single call does not wait. Most shared calls run no code.
     if invocation.sharing.is_none() {

@@ -68,7 +68,7 @@ pub(super) async fn call_with_upgrade(
 ) -> Result<CallReply, InvokeError> {
     let id = log.id();
     let FunctionCall { target, function_uri, mut parts, mut route, .. } = *call;
-    let deadline = time.deadline;
+    let deadline = time.call_deadline;
     headers::rewrite_request(&mut parts, function_uri, client, log.client_address())?;
     if let Some(route) = &route {
         route.filters.shape(&mut parts);
@@ -82,12 +82,12 @@ pub(super) async fn call_with_upgrade(
     let invocation =
         Invocation { id, target: target.target, deadline, attempt: 1, sharing: None, event: None, request };
     log.set_reached(Reached::MaybeRan);
-    let outcome = deadline.bound(gateway.invoke.invoke(invocation)).await;
+    let outcome = time.deadline.bound(gateway.invoke.invoke(invocation)).await;
     let mut reply = time.check_outcome(outcome)?;
     log.set_node(&reply.node);
     let permit = take_permit(&mut route);
     if reply.response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        let limit = stream_limit(gateway, target.streaming, deadline);
+        let limit = stream_limit(gateway, target.streaming, time.deadline);
         let (head, body) = finish_reply(gateway, id, reply, false, route).await?;
         return Ok(CallReply { head, body: CallReplyBody::Http(body, limit), permit });
     }

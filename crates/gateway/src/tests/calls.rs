@@ -115,14 +115,14 @@ async fn the_error_of_a_slow_call_names_the_limit_and_where_it_is_set() {
 }
 
 #[tokio::test]
-async fn a_client_can_only_shorten_the_timeout() {
+async fn a_client_cannot_change_the_deadline_of_its_call() {
     let gateway = start_gateway(Config::default(), echo).await;
     gateway.deploy("slow", with_timeout(5_000)).await;
-    for (header, min, max) in [("250", 0, 250), ("1s", 251, 1_000), ("1h", 1_001, 5_000)] {
+    for header in ["250", "1s", "1h"] {
         let request = gateway.request("GET", "/function/slow").header("x-onrush-timeout", header);
         assert_eq!(gateway.send(request.body(Full::default()).unwrap()).await.status, 200);
         let call = gateway.take_last_call();
-        assert!((min..=max).contains(&call.remaining.as_millis()), "{header}: {:?}", call.remaining);
+        assert!((1_001..=5_000).contains(&call.remaining.as_millis()), "{header}: {:?}", call.remaining);
         assert!(!call.parts.headers.contains_key("x-onrush-timeout"));
     }
     let request = gateway.request("GET", "/function/slow").header("x-onrush-timeout", "later");
