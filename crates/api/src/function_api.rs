@@ -145,7 +145,8 @@ impl FunctionSession<'_> {
         raise_depth(&mut call.headers, 1);
         // A streamed response may outlast its deadline.
         let deadline = self.parent.deadline.filter(|_| !self.caller.spec.limits.streaming);
-        let origin = CallOrigin { function: self.caller.name.name.clone(), deadline };
+        let origin =
+            CallOrigin { function: self.caller.name.name.clone(), deadline, is_in_attempt: self.parent.is_in_attempt };
         Ok(run_call_from(Some(origin), &self.api, InvocationId::new(), &target, call).await)
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use http::Response;
 use onrush_invoke::{Body, Invocation, InvokeError};
-use onrush_runtime::{Artifact, Permit, PrepareError, Prepared, Runtime};
+use onrush_runtime::{Artifact, CallLife, Permit, PrepareError, Prepared, Runtime};
 use onrush_types::{Code, RuntimeKind};
 
 /// Every version is ready immediately, and refuses its calls.
@@ -25,7 +25,12 @@ impl Runtime for StaticRuntime {
 
 #[async_trait]
 impl Prepared for StaticRuntime {
-    async fn call(&self, call: Invocation, _: Box<dyn Permit>) -> Result<Response<Body>, InvokeError> {
+    async fn call(
+        &self,
+        call: Invocation,
+        _: Box<dyn Permit>,
+        _: Arc<CallLife>,
+    ) -> Result<Response<Body>, InvokeError> {
         let why = format!("{} has only static files, and no code that could run: add `source`", call.target.function);
         Err(InvokeError::refused(Code::BadRequest, why))
     }

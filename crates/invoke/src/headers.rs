@@ -30,10 +30,18 @@ pub const NODE: HeaderName = HeaderName::from_static("x-onrush-node");
 pub const ERROR_ORIGIN: HeaderName = HeaderName::from_static("x-onrush-error-origin");
 /// Request header of asynchronous calls: 1 for the first attempt. Workers let calls without it go first.
 pub const ATTEMPT: HeaderName = HeaderName::from_static("x-onrush-attempt");
+/// Request header of synchronous calls for which an asynchronous attempt waits, directly or through other calls.
+pub const IN_ATTEMPT: HeaderName = HeaderName::from_static("x-onrush-in-attempt");
 /// Request header of synchronous calls from another function: its name. Such calls get a permit on a full node.
 pub const CALLER: HeaderName = HeaderName::from_static("x-onrush-caller");
 
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
+
+/// Whether a call is an asynchronous attempt, or one waits for it. Such a call is cancelled when its caller goes away,
+/// because a retry must not run beside it.
+pub fn is_in_attempt(headers: &HeaderMap) -> bool {
+    headers.contains_key(ATTEMPT) || headers.contains_key(IN_ATTEMPT)
+}
 
 /// All cookies of a request, as `name=value`. Values may have any bytes.
 pub fn split_cookies(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {

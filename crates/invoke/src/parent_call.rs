@@ -5,7 +5,10 @@ use tokio::time::Instant;
 
 use crate::{
     Deadline,
-    headers::depth::{header_depth, raise_depth},
+    headers::{
+        depth::{header_depth, raise_depth},
+        is_in_attempt,
+    },
     trace_context::TRACEPARENT,
 };
 
@@ -20,6 +23,8 @@ pub struct ParentCall {
     pub trace: Option<HeaderValue>,
     /// What the call caches may be older than any purge since then.
     pub started: Option<CallStart>,
+    /// Its synchronous calls are cancelled with it; see [`is_in_attempt`].
+    pub is_in_attempt: bool,
 }
 
 /// When the call of a request started.
@@ -47,6 +52,7 @@ impl ParentCall {
             deadline: Some(deadline),
             trace: headers.get(TRACEPARENT).cloned(),
             started: Some(CallStart::Exact(Instant::now())),
+            is_in_attempt: is_in_attempt(headers),
         }
     }
 

@@ -18,8 +18,8 @@ use std::{
     time::Duration,
 };
 
-use onrush_invoke::{InvokeError, ParentCall, SessionRoute};
-use onrush_runtime::Permit;
+use onrush_invoke::{Deadline, InvokeError, ParentCall, SessionRoute};
+use onrush_runtime::{CallLife, Permit};
 use onrush_types::{Code, FunctionName, InvocationId, Origin, VersionNumber};
 use parking_lot::Mutex;
 use tokio::{
@@ -29,7 +29,10 @@ use tokio::{
 
 pub(crate) use self::running_calls::RunningCalls;
 use self::{sampling::PoolUsage, session_keys::SessionKeys, state::PoolState};
-use crate::instance::{ProcessInstance, ProcessTemplate};
+use crate::{
+    http_call::DEADLINE_TOLERANCE,
+    instance::{ProcessInstance, ProcessTemplate},
+};
 
 /// How often a pool with waiting calls decides again whether to start a process.
 const PACING_INTERVAL: Duration = Duration::from_millis(10);
@@ -295,9 +298,11 @@ impl ProcessLease {
         self.is_reusable = false;
     }
 
-    /// The same for a process that did not complete this call in time. The function's log then says why it ends.
-    pub(crate) fn discard_late(self, call: InvocationId) {
-        self.pool.template.log_call(call, "the function took longer than its timeout; its process is ended");
+    /// The same for a process whose call has timed out or was cancelled. The function's log then says why it ends.
+    pub(crate) fn discard_unfinished(self, call: InvocationId, life: &CallLife, deadline: Deadline) {
+        let is_cancelled = life.is_stopped() && deadline.remaining() >= DEADLINE_TOLERANCE;
+        let reason = if is_cancelled { "the call was cancelled" } else { "the function took longer than its timeout" };
+        self.pool.template.log_call(call, &format!("{reason}; its process is ended"));
         self.discard();
     }
 }

@@ -9,8 +9,8 @@ use std::{
 use async_trait::async_trait;
 use http::{HeaderValue, header::HOST, request::Parts};
 use onrush_invoke::{Body, Deadline, DeadlineExceeded, Invocation, InvokeError, ParentCall, Reached};
-use onrush_runtime::{Permit, PrepareError, Prepared, Usage};
-use onrush_types::{Code, InvocationId, Origin, aws_partition};
+use onrush_runtime::{CallLife, CallStopped, Permit, PrepareError, Prepared, Usage};
+use onrush_types::{Code, Origin, aws_partition};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::Instant,
@@ -107,7 +107,7 @@ fn add_host_header(parts: &mut Parts) {
 
 #[async_trait]
 impl Prepared for PreparedProgram {
-    async fn call(&self, call: Invocation, mut permit: Box<dyn Permit>) -> CallResult {
+    async fn call(&self, call: Invocation, mut permit: Box<dyn Permit>, life: Arc<CallLife>) -> CallResult {
         poll_fn(|cx| permit.poll_compute(cx)).await?;
         // The permit to compute is for guests inside the node's process. The kernel shares the cores among processes.
         permit.pause();
@@ -125,10 +125,9 @@ impl Prepared for PreparedProgram {
         let parent = ParentCall::new(call.request.headers(), deadline);
         let event = self.read_event(call).await?;
         let (sender, response) = oneshot::channel();
-        let call = RuntimeApiCall { pool: Arc::clone(&self.pool), event, parent, deadline, permits, is_direct, sender };
-        // In a task of its own, so that a client that disconnects does not cost a warm process. The deadline ends the
-        // task.
-        tokio::spawn(call.run());
+        let call = RuntimeApiCall { pool: Arc::clone(&self.pool), event, parent, deadline, life, permits, is_direct };
+        // In a task of its own, because a handler that has its event finishes without its caller.
+        tokio::spawn(call.run(sender));
         response.await.unwrap_or_else(|_| Err(InvokeError::interrupted(Code::Internal, "the call was lost")))
     }
 
@@ -193,21 +192,19 @@ struct RuntimeApiCall {
     event: CallEvent,
     parent: ParentCall,
     deadline: Deadline,
+    life: Arc<CallLife>,
     permits: CallPermits,
     is_direct: bool,
-    /// Takes the response as soon as there is one.
-    sender: oneshot::Sender<CallResult>,
 }
 
 impl RuntimeApiCall {
-    async fn run(self) {
-        let Self { pool, event, parent, deadline, mut permits, is_direct, sender } = self;
-        let id = event.id;
-        let max_reply = pool.template.config.payload_bytes + REPLY_OVERHEAD;
-        let outcome = match send_event(&pool, &mut permits, event, &parent, deadline).await {
+    /// `sender` takes the response as soon as there is one.
+    async fn run(mut self, sender: oneshot::Sender<CallResult>) {
+        let max_reply = self.pool.template.config.payload_bytes + REPLY_OVERHEAD;
+        let outcome = match self.send_event().await {
             Ok((lease, ProcessReply::Streamed(reply))) => {
-                let reply = if is_direct { reply.for_event() } else { reply };
-                return forward(lease, reply, id, deadline, sender).await;
+                let reply = if self.is_direct { reply.for_event() } else { reply };
+                return self.forward(lease, reply, sender).await;
             }
             Ok((lease, reply)) => {
                 drop(lease);
@@ -215,14 +212,69 @@ impl RuntimeApiCall {
             }
             Err(error) => Err(error),
         };
-        let response = if is_direct {
-            direct_invocation::to_response(id, max_reply, outcome)
+        let response = if self.is_direct {
+            direct_invocation::to_response(self.event.id, max_reply, outcome)
         } else {
             outcome.and_then(|reply| to_response(reply, max_reply))
         };
-        // Released before the response is sent, because the caller's next call may follow at once.
-        drop(permits);
+        // The permits are released before the response is sent, because the caller's next call may follow at once.
+        drop(self);
         drop(sender.send(response));
+    }
+
+    /// Sends the event to a free process. Returns the reply, and the process while it is still occupied.
+    async fn send_event(&mut self) -> Result<(ProcessLease, ProcessReply), InvokeError> {
+        let Self { pool, event, parent, deadline, life, permits, .. } = self;
+        for attempt in 1.. {
+            let lease = life.unless_stopped(permits.acquire_process(pool, *deadline)).await??;
+            // The node cannot see what the handler does with its event.
+            life.begin_effect()?;
+            let lease = lease.running(parent.clone());
+            let instance = lease.instance();
+            instance.assign_output(event.id);
+            permits.set_needs_core(pool.is_computing());
+            let reply = life.unless_stopped(deadline.bound(instance.session.send_call(event.clone()))).await;
+            permits.set_needs_core(false);
+            instance.log_waiting_output();
+            match reply {
+                Ok(Ok(Ok(reply))) => {
+                    lease.record_reply();
+                    return Ok((lease, reply));
+                }
+                // The process ended before it fetched the call, so another one may run it.
+                Ok(Ok(Err(_))) if instance.session.is_unfetched(event.id) && attempt < MAX_ATTEMPTS => {}
+                Ok(Ok(Err(_))) => {
+                    let why = format!("the function did not reply: {}", instance.session.wait_until_ended().await);
+                    return Err(InvokeError::function(Code::FunctionFailed, why));
+                }
+                Ok(Err(DeadlineExceeded)) | Err(CallStopped) => {
+                    lease.discard_unfinished(event.id, life, *deadline);
+                    return Err(late_after_start(DeadlineExceeded));
+                }
+            }
+        }
+        Err(InvokeError::refused(Code::Internal, "the call was not sent to a process"))
+    }
+
+    /// Forwards a streamed reply, and keeps the process until it has sent the last byte. If the function may stream
+    /// beyond its deadline, the gateway limits the time after the head.
+    async fn forward(self, mut lease: ProcessLease, reply: StreamedReply, sender: oneshot::Sender<CallResult>) {
+        let Self { event, deadline, life, permits: _permits, .. } = self;
+        let Ok(Ok((response, written))) = life.unless_stopped(deadline.bound(reply.into_response())).await else {
+            lease.discard_unfinished(event.id, &life, deadline);
+            return drop(sender.send(Err(late_after_start(DeadlineExceeded))));
+        };
+        lease.continue_after_head();
+        drop(sender.send(response));
+
+        let is_streaming = lease.instance().is_streaming();
+        let written = async { if is_streaming { Ok(written.await) } else { deadline.bound(written).await } };
+        let written = life.unless_stopped(written).await;
+        lease.instance().log_waiting_output();
+        // The innermost error means that the process has ended, which the pool notices itself.
+        if !matches!(written, Ok(Ok(Ok(true) | Err(_)))) {
+            lease.discard_unfinished(event.id, &life, deadline);
+        }
     }
 }
 
@@ -239,65 +291,4 @@ fn to_response(reply: ProcessReply, max_reply: usize) -> CallResult {
             failed("the function's process did not complete its reply".to_owned())
         }
     }
-}
-
-/// Forwards a streamed reply, and keeps the process until it has sent the last byte. If the function may stream
-/// beyond its deadline, the gateway limits the time after the head.
-async fn forward(
-    mut lease: ProcessLease,
-    reply: StreamedReply,
-    call: InvocationId,
-    deadline: Deadline,
-    sender: oneshot::Sender<CallResult>,
-) {
-    let is_streaming = lease.instance().is_streaming();
-    let Ok((response, written)) = deadline.bound(reply.into_response()).await else {
-        lease.discard_late(call);
-        return drop(sender.send(Err(late_after_start(DeadlineExceeded))));
-    };
-    lease.continue_after_head();
-    drop(sender.send(response));
-    let written = if is_streaming { Ok(written.await) } else { deadline.bound(written).await };
-    lease.instance().log_waiting_output();
-    // The inner error means that the process has ended, which the pool notices itself.
-    if !matches!(written, Ok(Ok(true) | Err(_))) {
-        lease.discard_late(call);
-    }
-}
-
-/// Sends an event to a free process. Returns the reply, and the process while it is still occupied.
-async fn send_event(
-    pool: &Arc<ProcessPool>,
-    permits: &mut CallPermits,
-    event: CallEvent,
-    parent: &ParentCall,
-    deadline: Deadline,
-) -> Result<(ProcessLease, ProcessReply), InvokeError> {
-    for attempt in 1.. {
-        let lease = permits.acquire_process(pool, deadline).await?;
-        let lease = lease.running(parent.clone());
-        let instance = lease.instance();
-        instance.assign_output(event.id);
-        permits.set_needs_core(pool.is_computing());
-        let reply = deadline.bound(instance.session.send_call(event.clone())).await;
-        permits.set_needs_core(false);
-        instance.log_waiting_output();
-        match reply {
-            Ok(Ok(reply)) => {
-                lease.record_reply();
-                return Ok((lease, reply));
-            }
-            // The process ended before it fetched the call, so another one may run it.
-            Ok(Err(_)) if instance.session.is_unfetched(event.id) && attempt < MAX_ATTEMPTS => {}
-            Ok(Err(_)) => {
-                let why = instance.session.wait_until_ended().await;
-                return Err(InvokeError::function(Code::FunctionFailed, format!("the function did not reply: {why}")));
-            }
-            Err(late) => {
-                lease.discard_late(event.id);
-                return Err(late_after_start(late));
-            }
-        }
-    }
-    Err(InvokeError::refused(Code::Internal, "the call was not sent to a process"))
 }

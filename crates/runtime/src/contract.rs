@@ -19,7 +19,7 @@ use onrush_types::{
     VersionNumber,
 };
 
-use crate::{CommandError, CommandIo, CommandResult, CommandSpec};
+use crate::{CallLife, CommandError, CommandIo, CommandResult, CommandSpec};
 
 /// A version's code, with everything that is needed to prepare it.
 #[derive(Clone)]
@@ -98,8 +98,8 @@ pub enum CallPriority {
     Express,
 }
 
-/// The worker's accounting for one call. The runtime holds it until the guest has finished, and then drops it: after
-/// the reply's last byte, or once the caller has gone and the instance is discarded (P8).
+/// The worker's accounting for one call. The runtime holds it until the guest has finished, and then drops it: once
+/// the reply and the background work have ended, the deadline has passed, or the call is stopped (P8).
 ///
 /// A runtime allocates memory for a call only after the first successful [`Permit::poll_compute`].
 pub trait Permit: Send {
@@ -255,12 +255,19 @@ pub struct ProcessUsage {
 #[async_trait]
 pub trait Prepared: Send + Sync {
     /// Serves one call on a fresh or a reused instance, once the permit allows it. Returns the reply as soon as the
-    /// guest has sent its head; the body streams. The guest is terminated when the deadline passes, or when the
-    /// future or the body is dropped.
+    /// guest has sent its head; the body streams. Only [`CallLife::run`] calls this.
+    ///
+    /// The guest is terminated when the deadline passes, or when `life` is stopped. If the future or the body is
+    /// dropped, `life` already says whether the call goes on.
     ///
     /// # Errors
     /// `function_failed` for traps, `deadline_exceeded`, `overloaded` if there is no free instance.
-    async fn call(&self, call: Invocation, permit: Box<dyn Permit>) -> Result<http::Response<Body>, InvokeError>;
+    async fn call(
+        &self,
+        call: Invocation,
+        permit: Box<dyn Permit>,
+        life: Arc<CallLife>,
+    ) -> Result<http::Response<Body>, InvokeError>;
 
     /// The maximum number of concurrent calls. It may follow how much the calls compute.
     fn capacity(&self) -> usize;

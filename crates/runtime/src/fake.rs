@@ -15,7 +15,7 @@ use onrush_invoke::{Body, GuardedBody, Invocation, InvokeError, Reached};
 use onrush_types::{Code, RuntimeKind};
 use parking_lot::Mutex;
 
-use crate::{Artifact, Inspection, Permit, PrepareError, Prepared, Runtime};
+use crate::{Artifact, CallLife, Inspection, Permit, PrepareError, Prepared, Runtime};
 
 /// Serves each call according to its path: `/echo` returns the body, `/compute/MS` holds a compute slot for that time,
 /// `/sleep/MS` waits without one, `/fail` traps, any other path returns `hello`.
@@ -74,7 +74,12 @@ struct FakePrepared;
 
 #[async_trait]
 impl Prepared for FakePrepared {
-    async fn call(&self, call: Invocation, mut permit: Box<dyn Permit>) -> Result<http::Response<Body>, InvokeError> {
+    async fn call(
+        &self,
+        call: Invocation,
+        mut permit: Box<dyn Permit>,
+        _: Arc<CallLife>,
+    ) -> Result<http::Response<Body>, InvokeError> {
         let path = call.request.uri().path().to_owned();
         let duration_after = |prefix| path.strip_prefix(prefix)?.parse().ok().map(Duration::from_millis);
         let serve = async {

@@ -3,6 +3,7 @@
 //!
 //! Knows: what a worker asks of a runtime, and what a runtime may expect of a worker.
 //! Does not know: how a function is executed, which node this is, who calls.
+mod call_life; // when a call goes on without its caller
 mod code_parts; // large code, whose artifact is an index
 mod command; // one-off commands
 mod contract;
@@ -11,6 +12,7 @@ pub mod fake;
 mod line_writer; // a function's output, line by line
 
 pub use self::{
+    call_life::{CallLife, CallStopped},
     code_parts::CodePart,
     command::{
         CommandError, CommandEvent, CommandHandle, CommandIo, CommandLine, CommandResult, CommandSpec, Terminal,

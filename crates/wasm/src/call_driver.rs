@@ -117,7 +117,9 @@ impl CallDriver {
     /// Takes the reply's head, and what is available of its body. Returns whether another poll of the guest may add to
     /// the reply.
     fn collect_reply(&mut self, pending: &mut PendingReply) -> bool {
-        let Some(caller) = &self.caller else { return false };
+        if self.caller.is_none() {
+            return false;
+        }
         let mut has_progress = false;
         if pending.response.is_none() {
             match self.reply.take() {
@@ -133,7 +135,7 @@ impl CallDriver {
             }
         }
         has_progress |= pending.read_available(self.max_complete);
-        !caller.is_closed() && has_progress && !pending.is_complete && pending.bytes <= self.max_complete
+        has_progress && !pending.is_complete && pending.bytes <= self.max_complete
     }
 
     fn send_reply(&mut self, mut pending: PendingReply, has_finished: bool) {

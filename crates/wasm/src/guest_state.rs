@@ -14,7 +14,7 @@ mod wasi_keyvalue; // two drafts of wasi:keyvalue
 
 use std::sync::{Arc, Weak};
 
-use http::{Request, Response, Uri};
+use http::{Method, Request, Response, Uri};
 use http_body_util::BodyExt;
 use onrush_invoke::{Body, ParentCall};
 use onrush_kv::StoreError;
@@ -145,7 +145,17 @@ fn has_host(uri: &Uri, name: &str) -> bool {
     uri.host().is_some_and(|host| host.eq_ignore_ascii_case(name))
 }
 
-/// Whether a request only says that the call has work that must continue if its caller goes away.
+/// Whether a request does more than computing, or reading stores, files or caches. A `GET` to another host may.
+pub(crate) fn is_effect(method: &Method, uri: &Uri) -> bool {
+    let Some(path) = uri.path().strip_prefix("/v1/").filter(|_| has_host(uri, STATE_HOST)) else { return true };
+    match path.split('/').next() {
+        Some("keys" | "objects" | "assets" | "cache") => !matches!(*method, Method::GET | Method::HEAD),
+        Some("pictures" | "bodies") => false,
+        _ => true,
+    }
+}
+
+/// Whether a request only says that the script has called `waitUntil`, which counts as an effect.
 pub(crate) fn is_wait_until_request(uri: &Uri) -> bool {
     is_state_request(uri) && uri.path() == "/v1/wait-until"
 }

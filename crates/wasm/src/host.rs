@@ -2,7 +2,7 @@
 //! hosts in its `egress`. There are no files and no sockets.
 
 use std::{
-    future::ready,
+    future::{pending, ready},
     sync::{Arc, Weak},
 };
 
@@ -10,7 +10,7 @@ use http::HeaderName;
 use onrush_cache::{FunctionCache, FunctionCaches};
 use onrush_invoke::{ParentCall, headers::depth::raise_depth};
 use onrush_kv::StoreError;
-use onrush_runtime::{Artifact, GuestLog, LineWriter};
+use onrush_runtime::{Artifact, CallLife, CallStopped, GuestLog, LineWriter};
 use onrush_store_api::{ClusterState, HeldBodies};
 use onrush_types::{InvocationId, LogStream, RuntimeKind};
 use wasmtime::{
@@ -33,12 +33,10 @@ use crate::{
     egress::{EgressClient, EgressError, FunctionEgress},
     engines::World,
     guest_output::GuestOutput,
-    guest_state::{self, Bucket, Container, GuestState, is_state_request, is_wait_until_request},
+    guest_state::{self, Bucket, Container, GuestState, is_effect, is_state_request, is_wait_until_request},
     interpreter::{MappedSnapshot, SnapshotCall},
     limits::{InstanceLimits, LinearMemoryBudget},
-    spin_variables,
-    streamed_reply::ReplyState,
-    wasi, wasi_drafts,
+    spin_variables, wasi, wasi_drafts,
 };
 
 /// A static, because a constant is built and dropped with each use.
@@ -147,7 +145,7 @@ impl StoreTemplate {
             sent_requests: 0,
             liveness: None,
             held_bodies: None,
-            reply: Weak::new(),
+            life: None,
             cache: Arc::clone(&self.cache),
             is_script: self.is_script,
         };
@@ -180,9 +178,14 @@ impl Host {
         self.stderr.begin(invocation);
     }
 
-    /// Lets the guest of the next call ask to outlive its caller.
-    pub(crate) fn set_reply_state(&mut self, reply: Weak<ReplyState>) {
-        self.hooks.reply = reply;
+    /// Attributes effects to the call with this life.
+    pub(crate) fn set_life(&mut self, life: Arc<CallLife>) {
+        self.hooks.life = Some(life);
+    }
+
+    /// See [`CallLife::begin_effect`].
+    pub(crate) fn begin_effect(&self) -> Result<(), CallStopped> {
+        self.hooks.begin_effect()
     }
 
     /// Writes unfinished lines to the log.
@@ -279,7 +282,8 @@ struct HttpHooks {
     liveness: Option<Arc<()>>,
     /// Of the current call of a script. `None` until its first request to the cluster's state.
     held_bodies: Option<Arc<HeldBodies>>,
-    reply: Weak<ReplyState>,
+    /// `None` before the first call.
+    life: Option<Arc<CallLife>>,
     cache: Arc<FunctionCache>,
     is_script: bool,
 }
@@ -291,6 +295,12 @@ type ConnectionTask = Box<dyn Future<Output = Result<(), HttpError>> + Send>;
 /// A connection has its own task, which lives as long as the reply's body.
 fn without_task(response: http::Response<WasiBody>) -> (http::Response<WasiBody>, ConnectionTask) {
     (response, Box::new(ready(Ok(()))))
+}
+
+impl HttpHooks {
+    fn begin_effect(&self) -> Result<(), CallStopped> {
+        self.life.as_deref().map_or(Ok(()), CallLife::begin_effect)
+    }
 }
 
 impl WasiHttpHooks for HttpHooks {
@@ -305,11 +315,12 @@ impl WasiHttpHooks for HttpHooks {
         options: Option<RequestOptions>,
         _: ConnectionTask,
     ) -> Box<dyn Future<Output = SentRequest> + Send> {
+        if is_effect(request.method(), request.uri()) && self.begin_effect().is_err() {
+            // The guest is terminated when it yields. An error would only make it log a failure.
+            return Box::new(pending::<SentRequest>());
+        }
         let is_script = self.is_script;
         if is_script && is_wait_until_request(request.uri()) {
-            if let Some(reply) = self.reply.upgrade() {
-                reply.outlive_caller();
-            }
             // The script closes the request without waiting for a response.
             return Box::new(ready(Err(HttpError::ConnectionTerminated)));
         }

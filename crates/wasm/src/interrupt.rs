@@ -26,12 +26,10 @@ use std::{
 };
 
 use onrush_invoke::InvokeError;
-use onrush_runtime::{CallPriority, Permit};
+use onrush_runtime::{CallLife, CallPriority, Permit};
 use parking_lot::Mutex;
 use tokio::{task::block_in_place, time::Instant};
 use wasmtime::{Engine, Instance, Module, Store, unix::StoreExt as _};
-
-use crate::streamed_reply::ReplyState;
 
 /// Ignored by default, so one that arrives late is harmless.
 const SIGNAL: libc::c_int = libc::SIGURG;
@@ -76,7 +74,7 @@ pub(crate) struct InterruptibleCall {
     interrupter: Arc<Interrupter>,
     target: InterruptTarget,
     deadline: Instant,
-    reply: Arc<ReplyState>,
+    life: Arc<CallLife>,
     permit: SharedPermit,
     lost_slot: AtomicBool,
 }
@@ -99,18 +97,18 @@ impl Interrupter {
         }))
     }
 
-    /// Starts a call whose functions are at `functions`. It is stopped at `deadline`, or when its caller has gone.
+    /// Starts a call whose functions are at `functions`. It is interrupted at `deadline`, or when it is stopped.
     pub(crate) fn begin_call(
         self: &Arc<Self>,
         functions: Range<usize>,
         deadline: Instant,
-        reply: Arc<ReplyState>,
+        life: Arc<CallLife>,
         permit: SharedPermit,
     ) -> Arc<InterruptibleCall> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         let target = InterruptTarget { functions, trap_address: self.trap_address, stop: AtomicBool::new(false) };
         let interrupter = Arc::clone(self);
-        Arc::new(InterruptibleCall { interrupter, target, deadline, reply, permit, lost_slot: AtomicBool::new(false) })
+        Arc::new(InterruptibleCall { interrupter, target, deadline, life, permit, lost_slot: AtomicBool::new(false) })
     }
 
     /// The number of calls that were started.
@@ -118,13 +116,13 @@ impl Interrupter {
         self.calls.load(Ordering::Relaxed)
     }
 
-    /// Interrupts guests that are over their deadline or whose caller has gone, and takes the compute slots of those
+    /// Interrupts guests that are over their deadline or whose call is stopped, and takes the compute slots of those
     /// that compute for too long. Called at each tick.
     pub(crate) fn interrupt_overdue(&self) {
         let now = Instant::now();
         let mut without_slot = Vec::new();
         for RunningGuest { call, thread, since } in &*self.running.lock() {
-            if now >= call.deadline || call.reply.is_abandoned() {
+            if now >= call.deadline || call.life.is_stopped() {
                 call.target.stop.store(true, Ordering::Relaxed);
                 // SAFETY: the thread is alive: before it does anything else it leaves this list, whose lock is held.
                 // The result only says whether there is such a thread.

@@ -3,16 +3,14 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     task::{Context, Poll, Waker, ready},
 };
 
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_invoke::BodyError;
+use onrush_runtime::CallLife;
 use onrush_types::Code;
 use parking_lot::Mutex;
 use tokio::{
@@ -23,31 +21,19 @@ use wasmtime_wasi_http::WasiBody;
 
 use crate::guest_failure::GuestFailure;
 
-/// Terminates the guest when dropped, unless it was disarmed or the guest has asked to outlive its caller.
-pub(crate) struct AbortOnDrop {
-    task: Option<AbortHandle>,
-    reply: Arc<ReplyState>,
+/// Terminates the guest when dropped, if its call is stopped.
+pub(crate) struct AbortIfStopped {
+    /// `None` if the guest has ended already.
+    pub(crate) task: Option<AbortHandle>,
+    pub(crate) life: Arc<CallLife>,
 }
 
-impl AbortOnDrop {
-    /// `task` is `None` if the guest has ended already.
-    pub(crate) fn new(task: Option<AbortHandle>, reply: Arc<ReplyState>) -> Self {
-        Self { task, reply }
-    }
-
-    /// Lets the guest run to its end.
-    pub(crate) fn disarm(&mut self) {
-        self.task = None;
-    }
-}
-
-impl Drop for AbortOnDrop {
+impl Drop for AbortIfStopped {
     fn drop(&mut self) {
-        if let Some(task) = self.task.take()
-            && !self.reply.outlives_caller.load(Ordering::Relaxed)
+        // An aborted task ends when its guest yields. The interrupter ends one that never yields.
+        if let Some(task) = &self.task
+            && self.life.is_stopped()
         {
-            // An aborted task ends when its guest yields. One that never yields is interrupted because of this flag.
-            self.reply.abandoned.store(true, Ordering::Relaxed);
             task.abort();
         }
     }
@@ -56,8 +42,6 @@ impl Drop for AbortOnDrop {
 /// Shared by the driver of a guest and the reader of the reply's body.
 pub(crate) struct ReplyState {
     progress: Mutex<ReplyProgress>,
-    abandoned: AtomicBool,
-    outlives_caller: AtomicBool,
 }
 
 struct ReplyProgress {
@@ -70,11 +54,7 @@ struct ReplyProgress {
 impl ReplyState {
     pub(crate) fn new(now: Instant) -> Arc<Self> {
         let progress = ReplyProgress { outcome: None, reader: None, last_progress: now };
-        Arc::new(Self {
-            progress: Mutex::new(progress),
-            abandoned: AtomicBool::new(false),
-            outlives_caller: AtomicBool::new(false),
-        })
+        Arc::new(Self { progress: Mutex::new(progress) })
     }
 
     /// Records that the guest writes nothing more. Must be called before the guest's store is dropped, otherwise a
@@ -97,16 +77,6 @@ impl ReplyState {
     pub(crate) fn last_progress(&self) -> Instant {
         self.progress.lock().last_progress
     }
-
-    /// Lets the guest run until it ends or times out, even if its caller goes away.
-    pub(crate) fn outlive_caller(&self) {
-        self.outlives_caller.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether the caller has gone.
-    pub(crate) fn is_abandoned(&self) -> bool {
-        self.abandoned.load(Ordering::Relaxed)
-    }
 }
 
 /// The body of a reply that was not complete when its head was sent.
@@ -115,7 +85,7 @@ pub(crate) struct StreamedBody {
     pub(crate) first_frames: VecDeque<Frame<Bytes>>,
     pub(crate) rest: WasiBody,
     pub(crate) state: Arc<ReplyState>,
-    pub(crate) guest: AbortOnDrop,
+    pub(crate) _guest: AbortIfStopped,
     /// Bytes that follow, if the guest has declared a length.
     pub(crate) remaining: Option<u64>,
 }
@@ -167,18 +137,10 @@ impl HttpBody for StreamedBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let frame = ready!(self.poll_next(cx));
-        match &frame {
-            Some(Ok(frame)) => {
-                let bytes = frame.data_ref().map_or(0, |data| data.len() as u64);
-                self.remaining = self.remaining.map(|remaining| remaining.saturating_sub(bytes));
-                self.state.note_progress();
-                if self.remaining == Some(0) {
-                    // Readers that know the length stop here and drop the body.
-                    self.guest.disarm();
-                }
-            }
-            Some(Err(_)) => {}
-            None => self.guest.disarm(),
+        if let Some(Ok(frame)) = &frame {
+            let bytes = frame.data_ref().map_or(0, |data| data.len() as u64);
+            self.remaining = self.remaining.map(|remaining| remaining.saturating_sub(bytes));
+            self.state.note_progress();
         }
         Poll::Ready(frame)
     }

@@ -12,7 +12,7 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_invoke::{Body, Deadline, Invocation, InvokeError, Reached};
-use onrush_runtime::{Permit, Prepared, Usage};
+use onrush_runtime::{CallLife, Permit, Prepared, Usage};
 use onrush_types::{Code, InvocationId, LogStream};
 use tokio::{
     sync::{Semaphore, SemaphorePermit, oneshot},
@@ -32,7 +32,7 @@ use crate::{
     interrupt::{InterruptibleCall, InterruptibleGuest, SharedPermit},
     offload::{CallTurn, OffloadPolicy},
     prewarm::CallInterval,
-    streamed_reply::{AbortOnDrop, ReplyState, StreamedBody},
+    streamed_reply::{AbortIfStopped, ReplyState, StreamedBody},
     tiering::{OptimizedCode, TierState, TierUp},
     yield_timer::YieldingGuest,
 };
@@ -70,6 +70,7 @@ struct CallJob {
     request: http::Request<Body>,
     driver: CallDriver,
     permit: Box<dyn Permit>,
+    life: Arc<CallLife>,
     /// `None` for the code with epochs.
     optimized: Option<Arc<OptimizedCode>>,
     /// Whether the call starts on the thread that writes the reply.
@@ -84,12 +85,17 @@ struct GuestCall {
     deadline: Deadline,
     request: http::Request<Body>,
     reply: ReplySlot,
-    state: Weak<ReplyState>,
+    life: Arc<CallLife>,
 }
 
 #[async_trait]
 impl Prepared for WasmVersion {
-    async fn call(&self, call: Invocation, mut permit: Box<dyn Permit>) -> Result<http::Response<Body>, InvokeError> {
+    async fn call(
+        &self,
+        call: Invocation,
+        mut permit: Box<dyn Permit>,
+        life: Arc<CallLife>,
+    ) -> Result<http::Response<Body>, InvokeError> {
         if call.deadline.instant() <= Instant::now() {
             return Err(InvokeError::deadline(Reached::NotSent, "the call's deadline passed before it could start"));
         }
@@ -102,32 +108,33 @@ impl Prepared for WasmVersion {
         let is_yielding = !is_quick && call.is_background();
         let yield_interval = if is_yielding { self.template.config.async_yield } else { Duration::ZERO };
         let request = with_authority(call.request);
-        let job = CallJob { id: call.id, request, driver, permit, optimized, is_quick, yield_interval };
+        let job = CallJob {
+            id: call.id,
+            request,
+            driver,
+            permit,
+            life: Arc::clone(&life),
+            optimized,
+            is_quick,
+            yield_interval,
+        };
         let task = self.offload.start_call(|| version.run(job), is_quick, self.guest_handles.get(priority)).await;
         if task.is_none() {
             self.offload.yield_if_tiny().await;
         }
-        let mut guest = AbortOnDrop::new(task, state.clone());
+        let guest = AbortIfStopped { task, life };
         let reply = reply_receiver.await.map_err(|_| {
             InvokeError::interrupted(
                 Code::Internal,
                 "the instance was lost, because of a bug or because this node stops",
             )
         })?;
-        match reply {
-            Ok(DrivenReply::Complete(response)) => {
-                guest.disarm();
-                Ok(response)
-            }
-            Ok(DrivenReply::Streaming { response, first_frames }) => {
-                let (parts, rest) = response.into_parts();
-                let remaining = content_length(&parts.headers);
-                let body = Body::stream(StreamedBody { first_frames, rest, state, guest, remaining });
-                Ok(http::Response::from_parts(parts, body))
-            }
-            Err(error) => {
-                guest.disarm();
-                Err(error)
+        match reply? {
+            DrivenReply::Complete(response) => Ok(response),
+            DrivenReply::Streaming { response, first_frames } => {
+                let remaining = content_length(response.headers());
+                Ok(response
+                    .map(|rest| Body::stream(StreamedBody { first_frames, rest, state, _guest: guest, remaining })))
             }
         }
     }
@@ -158,14 +165,14 @@ impl WasmVersion {
 
     /// Runs one call. The task may be aborted at any point, and then drops everything that it holds.
     async fn run(self: Arc<Self>, job: CallJob) {
-        let CallJob { id, request, mut driver, permit, optimized, is_quick, yield_interval } = job;
-        let (mut permit, interruptible) = self.make_interruptible(permit, optimized.as_deref(), &driver);
+        let CallJob { id, request, mut driver, permit, life, optimized, is_quick, yield_interval } = job;
+        let (mut permit, interruptible) = self.make_interruptible(permit, optimized.as_deref(), driver.deadline, &life);
         let concurrency_permit = match self.wait_for_start(&mut *permit).await {
             Ok(concurrency_permit) => concurrency_permit,
             Err(error) => return driver.fail(error),
         };
-        let state = Arc::downgrade(&driver.state);
-        let call = GuestCall { id, deadline: driver.deadline, request, reply: driver.reply.clone(), state };
+        let call =
+            GuestCall { id, deadline: driver.deadline, request, reply: driver.reply.clone(), life: Arc::clone(&life) };
         let mut instance = None;
         let end = {
             let guest = YieldingGuest::new(self.serve(&mut instance, optimized.as_deref(), call), yield_interval);
@@ -176,12 +183,11 @@ impl WasmVersion {
         }
         let failure = match end {
             DriveEnd::Finished(Ok(())) => None,
+            // Its caller has gone, so there is nothing to report.
+            DriveEnd::Finished(Err(_)) if life.is_stopped() && driver.timeout_reason().is_none() => return,
             DriveEnd::Finished(Err(_)) if interruptible.as_ref().is_some_and(|call| call.was_stopped()) => {
-                match driver.timeout_reason() {
-                    Some(reason) => Some(GuestFailure::Deadline(reason)),
-                    // It was stopped because its caller has gone, so there is nothing to report.
-                    None => return,
-                }
+                let Some(reason) = driver.timeout_reason() else { return };
+                Some(GuestFailure::Deadline(reason))
             }
             DriveEnd::Finished(Err(error)) => Some(self.explain_failure(id, &error, instance.as_ref())),
             DriveEnd::TimedOut(reason) => Some(GuestFailure::Deadline(reason)),
@@ -239,13 +245,17 @@ impl WasmVersion {
         &self,
         permit: Box<dyn Permit>,
         optimized: Option<&OptimizedCode>,
-        driver: &CallDriver,
+        deadline: Deadline,
+        life: &Arc<CallLife>,
     ) -> (Box<dyn Permit>, Option<Arc<InterruptibleCall>>) {
         let (Some(code), Some(tier_up)) = (optimized, &self.tier_up) else { return (permit, None) };
         let permit = SharedPermit::new(permit);
-        let deadline = driver.deadline.instant();
-        let state = driver.state.clone();
-        let call = tier_up.interrupter.begin_call(code.functions.clone(), deadline, state, permit.clone());
+        let call = tier_up.interrupter.begin_call(
+            code.functions.clone(),
+            deadline.instant(),
+            Arc::clone(life),
+            permit.clone(),
+        );
         (Box::new(permit), Some(call))
     }
 
@@ -275,13 +285,14 @@ impl WasmVersion {
             None => self.instantiate(optimized, None).await?,
         };
         let instance = used.insert(instance);
-        instance.store.data_mut().set_reply_state(call.state);
+        instance.store.data_mut().set_life(call.life);
         instance.serve_http(call.id, call.deadline, call.request, call.reply).await
     }
 
     async fn run_program(&self, used: &mut Option<GuestInstance>, call: GuestCall) -> wasmtime::Result<()> {
         let cgi_call = CgiCall::new(call.request, call.deadline, call.reply, &self.template.config);
-        let instance = self.instantiate(None, Some(&cgi_call)).await?;
+        let mut instance = self.instantiate(None, Some(&cgi_call)).await?;
+        instance.store.data_mut().set_life(call.life);
         used.insert(instance).run_program(call.id, &cgi_call).await
     }
 

@@ -10,7 +10,7 @@ use onrush_invoke::{
     CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply, UPGRADE,
     WorkerTiming, box_future, to_micros_u32,
 };
-use onrush_runtime::{Prepared, Runtime};
+use onrush_runtime::{CallLife, Prepared, Runtime};
 use onrush_seams::WallClock;
 use onrush_stats::{CallStats, StartFailure, WorkerLoad};
 use onrush_trust::Vault;
@@ -282,7 +282,7 @@ impl Worker {
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
         // without a detour over the threads that serve sockets.
         let is_head = call.request.method() == http::Method::HEAD;
-        let response = check_reply_length(prepared.call(call, Box::new(permit)).await?, is_head)?;
+        let response = check_reply_length(CallLife::new().run(&**prepared, call, Box::new(permit)).await?, is_head)?;
         let mut response = self.open_streams.count_response(streams, response)?;
         if let Some(earlier_version) = earlier_version {
             response.extensions_mut().insert(earlier_version);

@@ -7,7 +7,7 @@ use onrush_catalog::FunctionVersion;
 use onrush_invoke::{
     Body, CallPhases, CallTarget, Deadline, EventCall, Invocation, InvokeError,
     headers::{
-        CALLER, ForwardedRequest,
+        CALLER, ForwardedRequest, IN_ATTEMPT,
         depth::{DEPTH, next_depth},
         remove_reply_headers, rewrite_request_headers,
     },
@@ -38,6 +38,8 @@ pub(crate) struct CallOrigin {
     pub(crate) function: Label,
     /// The call ends then at the latest.
     pub(crate) deadline: Option<Deadline>,
+    /// The function runs for an asynchronous attempt.
+    pub(crate) is_in_attempt: bool,
 }
 
 /// The version that one call gets.
@@ -120,9 +122,11 @@ impl Api {
         let mut request = build_request(&target.function, call, audit::client_address(), is_encrypted)?;
         if let Some(origin) = origin {
             deadline = deadline.min(origin.deadline.unwrap_or(deadline));
-            request
-                .headers_mut()
-                .extend(HeaderValue::from_str(origin.function.as_str()).ok().map(|name| (CALLER, name)));
+            let headers = request.headers_mut();
+            headers.extend(HeaderValue::from_str(origin.function.as_str()).ok().map(|name| (CALLER, name)));
+            if origin.is_in_attempt {
+                headers.insert(IN_ATTEMPT, HeaderValue::from_static("1"));
+            }
         }
         let call = Invocation { id, target, deadline, attempt: 1, sharing: None, event, request };
         let sent_at = Instant::now();

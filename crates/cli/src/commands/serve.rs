@@ -19,7 +19,7 @@ use onrush_node::{
     telemetry::{self, LogFormat},
 };
 use onrush_project::{ScratchDirectory, artifact, code_cache_folder};
-use onrush_runtime::{Artifact, GuestLog, Permit, PrepareError, Prepared, Runtime as _};
+use onrush_runtime::{Artifact, CallLife, GuestLog, Permit, PrepareError, Prepared, Runtime as _};
 use onrush_server::BoundServer;
 use onrush_store_api::{ClusterState, SignedObjects};
 use onrush_types::{
@@ -214,7 +214,7 @@ impl Invoke for LocalFunction {
         let permit = call.deadline.bound(Arc::clone(&self.permits).acquire_owned()).await;
         let permit = permit.map_err(|_| InvokeError::deadline(Reached::NotSent, "no instance was free in time"))?;
         let permit = permit.map_err(|_| InvokeError::refused(Code::Unavailable, "shutting down"))?;
-        let response = self.prepared.call(call, Box::new(CallPermit { _permit: permit })).await?;
+        let response = CallLife::new().run(&*self.prepared, call, Box::new(CallPermit { _permit: permit })).await?;
         Ok(Reply { response, node: Arc::clone(&self.node), load: LoadReport::default() })
     }
 }

@@ -11,7 +11,7 @@ use onrush_invoke::{Body, CallTarget, Deadline, Invocation, InvokeError};
 use onrush_js::{DenoSource, JsRuntime};
 use onrush_js_bundle::{BundleOptions, Engine};
 use onrush_process::ProcessRuntime;
-use onrush_runtime::{Artifact, GuestLog, PrepareError, Prepared, Runtime as _};
+use onrush_runtime::{Artifact, CallLife, GuestLog, PrepareError, Prepared, Runtime as _};
 use onrush_seams::SystemClock;
 use onrush_types::{
     ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, RuntimeKind, ScriptEngine,
@@ -201,7 +201,7 @@ impl JsFunction {
         let given = request.headers().get("x-onrush-invocation");
         let id = given.map_or_else(InvocationId::new, |id| id.to_str().unwrap().parse().unwrap());
         let call = Invocation { id, target, deadline, attempt: 1, sharing: None, event: None, request };
-        self.prepared.call(call, Box::new(())).await
+        CallLife::new().run(&*self.prepared, call, Box::new(())).await
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<http::Response<Body>, InvokeError> {

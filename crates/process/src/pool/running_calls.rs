@@ -74,6 +74,7 @@ impl RunningCalls {
         let is_unambiguous = calls.len() == 1;
         let earliest = calls.iter().filter_map(|(_, running)| running.call.started).map(CallStart::instant).min();
         let started = earliest.map(if is_unambiguous { CallStart::Exact } else { CallStart::Earliest });
+        let is_in_attempt = calls.iter().all(|(_, running)| running.call.is_in_attempt);
         let chosen = calls.iter_mut().min_by_key(|(_, running)| (running.pending_requests > 0, running.call.depth));
         let Some((key, running)) = chosen else {
             return AttributedRequest { calls: self, owner: None, parent: ParentCall::default() };
@@ -82,7 +83,7 @@ impl RunningCalls {
         running.pending_requests += 1;
         // A request in the trace of another call would be worse than one without a trace.
         let trace = running.call.trace.clone().filter(|_| is_unambiguous);
-        let parent = ParentCall { depth: running.call.depth, deadline, trace, started };
+        let parent = ParentCall { depth: running.call.depth, deadline, trace, started, is_in_attempt };
         AttributedRequest { calls: self, owner: Some((key, running.serial)), parent }
     }
 }
@@ -140,6 +141,7 @@ mod tests {
             deadline: Some(Deadline::after(Duration::from_secs(seconds))),
             trace: Some(seconds.into()),
             started: Some(CallStart::Exact(start + Duration::from_millis(seconds))),
+            is_in_attempt: seconds == 1,
         });
         calls.add(early.clone());
         assert_eq!(calls.attribute_request().parent, early);

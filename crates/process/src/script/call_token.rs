@@ -47,7 +47,13 @@ impl CallTokens {
         let mut next_time = || self.epoch.checked_add(Duration::from_nanos(parts.next()?.parse().ok()?));
         let (start, end) = (next_time()?, next_time()?);
         let trace = parts.next().and_then(|trace| HeaderValue::from_str(trace).ok());
-        Some(ParentCall { depth, deadline: Some(Deadline::at(end)), trace, started: Some(CallStart::Exact(start)) })
+        Some(ParentCall {
+            depth,
+            deadline: Some(Deadline::at(end)),
+            trace,
+            started: Some(CallStart::Exact(start)),
+            is_in_attempt: false,
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use onrush_egress::AddressRules;
 use onrush_invoke::{Body, CallTarget, Deadline, Invocation, InvokeError};
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_process::{Config, ProcessRuntime};
-use onrush_runtime::{Artifact, GuestLog, Prepared, Runtime};
+use onrush_runtime::{Artifact, CallLife, GuestLog, Prepared, Runtime};
 use onrush_seams::SystemClock;
 use onrush_store_api::ClusterState;
 use onrush_types::{Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, VersionNumber};
@@ -99,7 +99,7 @@ impl SandboxedFunction {
             event: None,
             request: http::Request::get("http://shop.example/").body(Body::empty()).unwrap(),
         };
-        self.prepared.call(call, Box::new(())).await
+        CallLife::new().run(&*self.prepared, call, Box::new(())).await
     }
 
     /// The body of the reply to a call.

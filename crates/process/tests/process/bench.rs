@@ -7,7 +7,7 @@ use http::request::Builder;
 use onrush_invoke::{Body, CallTarget, Deadline, Invocation, InvokeError};
 use onrush_kv::fake::FakeKeyValueStore;
 use onrush_process::{Config, ProcessRuntime};
-use onrush_runtime::{Artifact, GuestLog, Prepared, Runtime};
+use onrush_runtime::{Artifact, CallLife, GuestLog, Prepared, Runtime};
 use onrush_seams::SystemClock;
 use onrush_store_api::{ClusterState, fake::FakeObjectStore};
 use onrush_types::{
@@ -208,7 +208,7 @@ pub(crate) async fn call(
         event: None,
         request,
     };
-    prepared.call(call, Box::new(())).await
+    CallLife::new().run(&**prepared, call, Box::new(())).await
 }
 
 pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {

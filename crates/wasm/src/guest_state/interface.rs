@@ -51,15 +51,32 @@ impl<'a, E: InterfaceError, const IS_ASYNC: bool> Interface<'a, E, IS_ASYNC> {
         self.add(&format!("[method]{resource}.get"), |host, (bucket, key): (Resource<Bucket>, String)| {
             Ok(host.bucket(&bucket)?.get(key))
         })?;
-        self.add(
+        self.add_write(
             &format!("[method]{resource}.set"),
             |host, (bucket, key, value): (Resource<Bucket>, String, Vec<u8>)| Ok(host.bucket(&bucket)?.set(key, value)),
         )?;
-        self.add(&format!("[method]{resource}.delete"), |host, (bucket, key): (Resource<Bucket>, String)| {
+        self.add_write(&format!("[method]{resource}.delete"), |host, (bucket, key): (Resource<Bucket>, String)| {
             Ok(host.bucket(&bucket)?.delete(key))
         })?;
         self.add(&format!("[method]{resource}.exists"), |host, (bucket, key): (Resource<Bucket>, String)| {
             Ok(host.bucket(&bucket)?.exists(key))
+        })
+    }
+
+    /// Adds a function that changes a store. It traps in a call that is stopped.
+    pub(super) fn add_write<P, R, F>(
+        &mut self,
+        name: &str,
+        begin: impl Fn(&mut Host, P) -> wasmtime::Result<F> + Send + Sync + 'static,
+    ) -> wasmtime::Result<()>
+    where
+        P: ComponentNamedList + Lift + 'static,
+        R: Lower + 'static,
+        F: Future<Output = Result<R, StoreError>> + Send + 'static,
+    {
+        self.add(name, move |host: &mut Host, arguments: P| {
+            host.begin_effect()?;
+            begin(host, arguments)
         })
     }
 

@@ -82,3 +82,29 @@ fn the_address_is_in_the_environment_unless_the_function_has_set_the_variable() 
     guest_state().add_variable(&mut environment);
     assert_eq!(environment, [variable("own")]);
 }
+
+#[test]
+fn everything_but_computing_and_reading_stores_files_or_caches_is_an_effect() {
+    let check = |request: &str| {
+        let (method, url) = request.split_once(' ').unwrap();
+        let url = if url.contains("://") { url.to_owned() } else { format!("{STATE_URL}/{url}") };
+        is_effect(&method.parse().unwrap(), &url.parse().unwrap())
+    };
+    for request in
+        ["GET keys/a/b", "HEAD objects/a/b", "GET assets/a", "GET cache", "POST pictures/info", "DELETE bodies/1"]
+    {
+        assert!(!check(request), "{request}");
+    }
+    for request in [
+        "PUT keys/a/b",
+        "POST keys/a",
+        "DELETE objects/a/b",
+        "PUT cache",
+        "POST wait-until",
+        "GET functions/a",
+        "POST sql/a",
+        "GET http://a.example/v1/keys/a/b",
+    ] {
+        assert!(check(request), "{request}");
+    }
+}

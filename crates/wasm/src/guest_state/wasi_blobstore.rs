@@ -89,7 +89,7 @@ fn add_outgoing_value(types: &mut Interface<'_, String>) -> wasmtime::Result<()>
             Ok((stream,))
         },
     )?;
-    types.add("[static]outgoing-value.finish", |host, (value,): (Resource<OutgoingValue>,)| {
+    types.add_write("[static]outgoing-value.finish", |host, (value,): (Resource<OutgoingValue>,)| {
         Ok(host.table().delete(value)?.finish())
     })
 }
@@ -133,17 +133,20 @@ fn add_container(containers: &mut Interface<'_, String>) -> wasmtime::Result<()>
         Ok(ready(Ok::<_, StoreError>(ContainerMetadata { name, created_at: 0 })))
     })?;
     add_get_data(&mut containers.linker)?;
-    containers.add(
+    containers.add_write(
         "[method]container.write-data",
         |host, (container, key, value): (Resource<Container>, String, Resource<OutgoingValue>)| {
             let container = host.container(&container)?;
             Ok(ready(host.table().get_mut(&value)?.store_as(&container, &key)))
         },
     )?;
-    containers.add("[method]container.delete-object", |host, (container, key): (Resource<Container>, String)| {
-        Ok(host.container(&container)?.delete_objects(vec![key]))
-    })?;
-    containers.add(
+    containers.add_write(
+        "[method]container.delete-object",
+        |host, (container, key): (Resource<Container>, String)| {
+            Ok(host.container(&container)?.delete_objects(vec![key]))
+        },
+    )?;
+    containers.add_write(
         "[method]container.delete-objects",
         |host, (container, keys): (Resource<Container>, Vec<String>)| {
             Ok(host.container(&container)?.delete_objects(keys))
@@ -155,7 +158,7 @@ fn add_container(containers: &mut Interface<'_, String>) -> wasmtime::Result<()>
     containers.add("[method]container.object-info", |host, (container, key): (Resource<Container>, String)| {
         Ok(describe_object(host.container(&container)?, key))
     })?;
-    containers.add("[method]container.clear", |host, (container,): (Resource<Container>,)| {
+    containers.add_write("[method]container.clear", |host, (container,): (Resource<Container>,)| {
         Ok(host.container(&container)?.clear())
     })
 }
@@ -210,18 +213,18 @@ fn add_blobstore(blobstore: &mut Interface<'_, String>) -> wasmtime::Result<()> 
             Ok(ready(container))
         })?;
     }
-    blobstore.add("delete-container", |host, (name,): (String,)| {
+    blobstore.add_write("delete-container", |host, (name,): (String,)| {
         let container = host.open_container(&name);
         Ok(async move { container?.clear().await })
     })?;
     blobstore.add("container-exists", |host, (name,): (String,)| {
         Ok(ready(host.open_container(&name).map(|_container| true)))
     })?;
-    blobstore.add("copy-object", |host, (source, target): (ObjectId, ObjectId)| {
+    blobstore.add_write("copy-object", |host, (source, target): (ObjectId, ObjectId)| {
         let containers = (host.open_container(&source.container), host.open_container(&target.container));
         Ok(async move { containers.0?.copy(source.object, containers.1?, target.object).await })
     })?;
-    blobstore.add("move-object", |host, (source, target): (ObjectId, ObjectId)| {
+    blobstore.add_write("move-object", |host, (source, target): (ObjectId, ObjectId)| {
         let containers = (host.open_container(&source.container), host.open_container(&target.container));
         Ok(async move { containers.0?.rename(source.object, containers.1?, target.object).await })
     })

@@ -66,7 +66,7 @@ fn add_first_draft(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
         Ok(host.bucket(&bucket)?.list_numbered(cursor))
     })?;
     let mut atomics = interface(linker, "atomics", FIRST_DRAFT)?;
-    atomics.add("increment", |host, (bucket, key, delta): (Resource<Bucket>, String, u64)| {
+    atomics.add_write("increment", |host, (bucket, key, delta): (Resource<Bucket>, String, u64)| {
         Ok(host.bucket(&bucket)?.increment_unsigned(key, delta))
     })?;
     let mut batch = interface(linker, "batch", FIRST_DRAFT)?;
@@ -84,7 +84,7 @@ fn add_second_draft(linker: &mut Linker<Host>) -> wasmtime::Result<()> {
         Ok(host.bucket(&bucket)?.list(cursor))
     })?;
     let mut atomics = interface(linker, "atomics", SECOND_DRAFT)?;
-    atomics.add("increment", |host, (bucket, key, delta): (Resource<Bucket>, String, i64)| {
+    atomics.add_write("increment", |host, (bucket, key, delta): (Resource<Bucket>, String, i64)| {
         Ok(host.bucket(&bucket)?.increment(key, delta))
     })?;
     atomics.add("[method]cas.current", |host, (cas,): (Resource<CompareAndSwap>,)| {
@@ -107,10 +107,10 @@ fn interface<'a>(
 }
 
 fn add_batch_writes(batch: &mut Interface<'_, KeyvalueError>) -> wasmtime::Result<()> {
-    batch.add("set-many", |host, (bucket, values): (Resource<Bucket>, Vec<(String, Vec<u8>)>)| {
+    batch.add_write("set-many", |host, (bucket, values): (Resource<Bucket>, Vec<(String, Vec<u8>)>)| {
         Ok(host.bucket(&bucket)?.set_many(values))
     })?;
-    batch.add("delete-many", |host, (bucket, keys): (Resource<Bucket>, Vec<String>)| {
+    batch.add_write("delete-many", |host, (bucket, keys): (Resource<Bucket>, Vec<String>)| {
         Ok(host.bucket(&bucket)?.delete_many(keys))
     })
 }
@@ -138,6 +138,7 @@ fn add_compare_and_swap(atomics: &mut LinkerInstance<'_, Host>) -> wasmtime::Res
         "swap",
         |mut store: StoreContextMut<'_, Host>, (cas, value): (Resource<CompareAndSwap>, Vec<u8>)| {
             Box::new(async move {
+                store.data().begin_effect()?;
                 let cas = store.data_mut().table().delete(cas)?;
                 let swapped = match cas.swap(value).await {
                     Ok(()) => Ok(()),

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use onrush_invoke::{Body, CallTarget, Deadline, Invocation, InvokeError};
-use onrush_runtime::{Artifact, GuestLog, Permit, PrepareError, Prepared, Runtime};
+use onrush_runtime::{Artifact, CallLife, GuestLog, Permit, PrepareError, Prepared, Runtime};
 use onrush_system::run_with_deferred;
 use onrush_types::{
     ArtifactRef, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, Revision, RuntimeKind, VersionNumber,
@@ -210,7 +210,7 @@ impl Guest {
         timeout: Duration,
     ) -> Result<http::Response<Body>, InvokeError> {
         // Like a server's connection.
-        run_with_deferred(self.prepared.call(invocation(request, timeout), permit)).await
+        run_with_deferred(CallLife::new().run(&*self.prepared, invocation(request, timeout), permit)).await
     }
 
     pub(crate) async fn text(&self, path: &str) -> String {

@@ -148,7 +148,10 @@ async fn finished_instances_are_evicted_for_the_next_call() {
         for guest in guests.iter().cycle().take(50) {
             let request = http::Request::new(Body::empty());
             let call = invocation(request, Duration::from_secs(30));
-            assert_eq!(guest.prepared.call(call, Box::new(())).await.unwrap().status(), 200);
+            assert_eq!(
+                onrush_runtime::CallLife::new().run(&*guest.prepared, call, Box::new(())).await.unwrap().status(),
+                200
+            );
         }
     })
     .await;

@@ -24,7 +24,12 @@ impl Runtime for MirrorRuntime {
 
 #[async_trait]
 impl Prepared for MirrorRuntime {
-    async fn call(&self, call: Invocation, mut permit: Box<dyn Permit>) -> Result<Response<Body>, InvokeError> {
+    async fn call(
+        &self,
+        call: Invocation,
+        mut permit: Box<dyn Permit>,
+        _: Arc<CallLife>,
+    ) -> Result<Response<Body>, InvokeError> {
         poll_fn(|cx| permit.poll_compute(cx)).await?;
         permit.pause();
         let mut response = Response::new(Body::stream(GuardedBody::new("data".into(), permit)));
