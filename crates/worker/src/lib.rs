@@ -38,6 +38,7 @@ mod memory_pressure;
 mod metrics;
 mod process_clock; // how much the node's own process computes
 mod reply_length; // holds replies to their content-length
+mod upload; // keeps a request's body readable until its call ends
 
 pub use self::{
     config::{Config, LogConfig},

@@ -18,6 +18,7 @@ use crate::{
     moving_average::to_nanos,
     refusal::RefusalReason,
     ticket::Ticket,
+    upload::UploadGuard,
 };
 
 /// A running call, or a call in the queue that will get a permit.
@@ -37,6 +38,8 @@ pub(crate) struct CallPermit {
     is_listed: bool,
     /// Set for a nested call that has started beyond the limits.
     nested_permit: Option<OwnedSemaphorePermit>,
+    /// Set for a call whose request is streamed.
+    upload: Option<UploadGuard>,
 }
 
 enum PermitState {
@@ -92,12 +95,19 @@ impl CallPermit {
             needs_core: false,
             is_listed: false,
             nested_permit: None,
+            upload: None,
         }
     }
 
     /// Holds an extra permit for as long as the call runs.
     pub(crate) fn with_nested_permit(mut self, permit: OwnedSemaphorePermit) -> Self {
         self.nested_permit = Some(permit);
+        self
+    }
+
+    /// Tells the call's upload when the call ends.
+    pub(crate) fn with_upload(mut self, upload: UploadGuard) -> Self {
+        self.upload = Some(upload);
         self
     }
 

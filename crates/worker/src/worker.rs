@@ -5,10 +5,12 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
+use http::{Method, Response};
 use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery};
 use onrush_invoke::{
-    CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply, UPGRADE,
-    WorkerTiming, box_future, to_micros_u32,
+    Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply,
+    UPGRADE, WorkerTiming, box_future, to_micros_u32,
 };
 use onrush_runtime::{CallLife, Prepared, Runtime};
 use onrush_seams::WallClock;
@@ -31,6 +33,7 @@ use crate::{
     reply_length::check_reply_length,
     secrets::SecretSource,
     ticket::Ticket,
+    upload::{ReadAheadBytes, Upload},
     version_cache::{CachedVersion, PictureComponent, PrepareResources, VersionCache},
     version_fallback::ReadyVersion,
 };
@@ -75,6 +78,7 @@ pub struct Worker {
     admission: Arc<AdmissionController>,
     load_meter: LoadMeter,
     open_streams: OpenStreams,
+    read_ahead: ReadAheadBytes,
     versions: Arc<VersionCache>,
     logs: Arc<LogRing>,
     metrics: Arc<WorkerMetrics>,
@@ -105,6 +109,7 @@ impl Worker {
             admission: AdmissionController::new(&config, Arc::clone(&metrics)),
             load_meter: LoadMeter::new(AdmissionLimits::new(&config)),
             open_streams: OpenStreams::new(AdmissionLimits::new(&config)),
+            read_ahead: ReadAheadBytes::default(),
             versions: VersionCache::new(config, resources),
             logs,
             metrics,
@@ -135,7 +140,7 @@ impl Worker {
         self.admission.is_draining()
     }
 
-    /// Calls in flight: queued or running, until the last byte of the reply.
+    /// Calls in flight: queued or running, until the reply and the background work have ended.
     pub fn in_flight(&self) -> usize {
         self.admission.in_flight()
     }
@@ -234,7 +239,7 @@ impl Worker {
         })
     }
 
-    async fn serve(&self, call: Invocation, progress: &CallProgress) -> Result<Reply, InvokeError> {
+    async fn serve(&self, mut call: Invocation, progress: &CallProgress) -> Result<Reply, InvokeError> {
         let buffered_bytes = call.request.body().whole_len();
         let depth = nested_depth(&call);
         let known = self.find_version(&call.target);
@@ -281,8 +286,10 @@ impl Worker {
         progress.set_admitted(permit.ticket());
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
         // without a detour over the threads that serve sockets.
-        let is_head = call.request.method() == http::Method::HEAD;
-        let response = check_reply_length(CallLife::new().run(&**prepared, call, Box::new(permit)).await?, is_head)?;
+        let response = match Upload::attach(&mut call.request, &self.read_ahead) {
+            None => run_guest(CallLife::new(), &**prepared, call, permit).await?,
+            Some(upload) => Box::pin(run_with_upload(&**prepared, call, permit, upload)).await?,
+        };
         let mut response = self.open_streams.count_response(streams, response)?;
         if let Some(earlier_version) = earlier_version {
             response.extensions_mut().insert(earlier_version);
@@ -365,6 +372,28 @@ impl Worker {
             InvokeError::refused(Code::NotFound, message)
         })
     }
+}
+
+/// Not an `async fn`, which would keep copies of the call and its permit in the future of each call.
+fn run_guest(
+    life: Arc<CallLife>,
+    prepared: &dyn Prepared,
+    call: Invocation,
+    permit: CallPermit,
+) -> impl Future<Output = Result<Response<Body>, InvokeError>> {
+    let is_head = call.request.method() == Method::HEAD;
+    life.run(prepared, call, Box::new(permit)).map(move |outcome| check_reply_length(outcome?, is_head))
+}
+
+async fn run_with_upload(
+    prepared: &dyn Prepared,
+    call: Invocation,
+    permit: CallPermit,
+    upload: Arc<Upload>,
+) -> Result<Response<Body>, InvokeError> {
+    let life = CallLife::new();
+    let reply = run_guest(Arc::clone(&life), prepared, call, permit.with_upload(upload.guard()));
+    upload.hold_reply(&life, reply).await
 }
 
 /// How far a call got: needed when its deadline passes.

@@ -6,7 +6,7 @@ use std::{
 use async_trait::async_trait;
 use http_body_util::BodyExt;
 use onrush_catalog::{ArtifactError, ByteStream, CatalogStore, Command, Proposal, fake::FakeStore};
-use onrush_invoke::{Body, Deadline};
+use onrush_invoke::Deadline;
 use onrush_runtime::fake::FakeRuntime;
 use onrush_seams::SystemClock;
 use onrush_trust::SharedKeys;

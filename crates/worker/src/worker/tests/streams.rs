@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 
-use http::{Request, Response};
+use http::Request;
 use onrush_invoke::GuardedBody;
 use onrush_runtime::{Artifact, Permit, PrepareError};
 
