@@ -3,6 +3,7 @@
 use std::{
     borrow::Cow,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -25,6 +26,7 @@ pub(crate) const LIBRARY: &str = include_str!(concat!(env!("OUT_DIR"), "/library
 pub struct JsRuntime {
     engine: Interpreter,
     v8: OnceLock<V8Engine>,
+    stream_idle: Duration,
 }
 
 /// The engine and the library of this build.
@@ -38,12 +40,13 @@ pub fn engine_source() -> InterpreterSource {
 impl JsRuntime {
     /// The functions share the instances, the memory and the code cache of `wasm`.
     pub fn new(wasm: Arc<WasmRuntime>, source: InterpreterSource) -> Arc<Self> {
-        Arc::new(Self { engine: Interpreter::new(wasm, source), v8: OnceLock::new() })
+        let stream_idle = wasm.stream_idle();
+        Arc::new(Self { engine: Interpreter::new(wasm, source), v8: OnceLock::new(), stream_idle })
     }
 
     /// Adds the engine `v8`, whose processes are those of `processes`. Only the first call has an effect.
     pub fn use_v8(&self, processes: Arc<ProcessRuntime>, deno: DenoSource) {
-        self.v8.set(V8Engine { processes, deno: Deno::new(deno) }).ok();
+        self.v8.set(V8Engine { processes, deno: Deno::new(deno), stream_idle: self.stream_idle }).ok();
     }
 
     fn v8(&self) -> Result<&V8Engine, PrepareError> {

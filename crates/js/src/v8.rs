@@ -4,7 +4,7 @@ mod arguments; // limits and permissions
 mod bundle; // reads the artifact
 mod files; // the modules, their import map and the library
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use onrush_process::{ProcessRuntime, ScriptProgram};
 use onrush_runtime::{Artifact, PrepareError, Prepared};
@@ -22,6 +22,8 @@ const VARIABLES: [(&str, &str); 4] =
 pub(crate) struct V8Engine {
     pub(crate) processes: Arc<ProcessRuntime>,
     pub(crate) deno: Deno,
+    /// The same as on the other engine.
+    pub(crate) stream_idle: Duration,
 }
 
 impl V8Engine {
@@ -49,6 +51,7 @@ impl V8Engine {
             folder,
             variables: secrets.chain(own).collect(),
             arguments: Box::new(move |ports| arguments::list(&spec, &modules, ports)),
+            stream_idle: self.stream_idle,
         };
         Arc::clone(&self.processes).prepare_script(artifact, program).await
     }

@@ -23,11 +23,10 @@ use onrush_types::{Code, InvocationId};
 
 use crate::{
     http_client::{ResponseBody, SendError},
-    http_port::INVOCATION_ID,
-    instance::{Liveness, ProcessTemplate},
+    http_port::{HttpPort, INVOCATION_ID},
+    instance::{Liveness, ProcessInstance, ProcessTemplate},
     pool::{ProcessLease, ProcessPool},
     prepared_program::{CallPermits, late_after_start},
-    script,
 };
 
 mod upgrade; // connections that change their protocol
@@ -69,9 +68,6 @@ pub(crate) async fn send(
     if let Ok(id) = HeaderValue::try_from(id.to_string()) {
         request.headers_mut().insert(INVOCATION_ID, id);
     }
-    if let Some(script) = &pool.template.files.script {
-        script.tokens.issue(id, deadline, request.headers_mut());
-    }
     let Some(port) = lease.instance().http_port.as_ref() else {
         return Err(InvokeError::refused(Code::Internal, "the program has no port"));
     };
@@ -98,46 +94,32 @@ pub(crate) async fn send(
     match sent {
         Ok(mut response) => {
             tag_response(response.headers_mut());
-            pass_on(&pool.template, response, lease, permits)
+            let instance = Arc::clone(lease.instance());
+            Ok(pass_on(response, &instance, || {
+                lease.continue_after_head();
+                (lease, permits)
+            }))
         }
-        Err(error) => {
-            let failure = Box::pin(explain_failure(&lease, port.number(), &error)).await;
-            if is_connection_refused(&error) {
-                // Without this the server would get every call, because it fails faster than others reply.
-                lease.discard();
-            }
-            Err(failure)
-        }
+        Err(error) => Err(Box::pin(explain_failure(&mut lease, &error)).await),
     }
 }
 
-/// The call keeps its process until the body has ended.
-fn pass_on(
-    template: &ProcessTemplate,
+/// The response for the caller. A body that has not arrived with the head keeps the result of `into_guard` to its end.
+pub(crate) fn pass_on<G: Send + 'static>(
     mut response: http::Response<ResponseBody>,
-    mut lease: ProcessLease,
-    permits: CallPermits,
-) -> Result<http::Response<Body>, InvokeError> {
-    if template.files.script.is_some() {
-        if let Some(failure) = script::find_failure(response.headers()) {
-            lease.instance().log_waiting_output();
-            return Err(failure);
-        }
-        let held = lease.instance().session.held_bodies.take_for_reply(response.headers_mut());
-        if let Some(body) = held.map_err(|error| InvokeError::function(Code::FunctionFailed, error.to_string()))? {
-            return Ok(response.map(|_| Body::stream(GuardedBody::new(body, (lease, permits)))));
-        }
-    }
+    instance: &ProcessInstance,
+    into_guard: impl FnOnce() -> G,
+) -> http::Response<Body> {
     remove_ignored_length(response.headers_mut());
     if let Some(bytes) = response.body().as_whole() {
-        return Ok(response.map(|_| Body::whole(bytes)));
+        return response.map(|_| Body::whole(bytes));
     }
-    if !http_body::Body::is_end_stream(response.body()) {
-        lease.continue_after_head();
+    if http_body::Body::is_end_stream(response.body()) {
+        return response.map(|_| Body::empty());
     }
-    let liveness = Arc::clone(&lease.instance().liveness);
+    let liveness = Arc::clone(&instance.liveness);
     let response = response.map(|body| Body::stream(ServerBody { body, liveness }));
-    Ok(response.map(|body| Body::stream(GuardedBody::new(body, (lease, permits)))))
+    response.map(|body| Body::stream(GuardedBody::new(body, into_guard())))
 }
 
 /// The process of the call's session, or else any process.
@@ -195,7 +177,13 @@ fn is_connection_refused(error: &SendError) -> bool {
     matches!(error, SendError::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-async fn explain_failure(lease: &ProcessLease, port: u16, error: &SendError) -> InvokeError {
+/// Also discards a server that does not listen any more.
+pub(crate) async fn explain_failure(lease: &mut ProcessLease, error: &SendError) -> InvokeError {
+    if is_connection_refused(error) {
+        // Without this the server would get every call, because it fails faster than others reply.
+        lease.discard_when_dropped();
+    }
+    let port = lease.instance().http_port.as_ref().map_or(0, HttpPort::number);
     // The body from the client may have failed.
     if let Some(body) = causes(error).find_map(|cause| cause.downcast_ref::<BodyError>()) {
         return body.clone().into();

@@ -27,7 +27,7 @@ use tokio::{
     time::Instant,
 };
 
-pub(crate) use self::running_calls::RunningCalls;
+pub(crate) use self::running_calls::{RequestOwner, RunningCalls};
 use self::{sampling::PoolUsage, session_keys::SessionKeys, state::PoolState};
 use crate::{
     http_call::DEADLINE_TOLERANCE,
@@ -293,8 +293,19 @@ impl ProcessLease {
         self
     }
 
+    /// The same for an engine, whose requests name their call by the returned key.
+    pub(crate) fn running_script(mut self, call: ParentCall, life: Arc<CallLife>) -> (Self, usize) {
+        let key = self.instance.session.running.insert(call, Some(life));
+        self.call_key = Some(key);
+        (self, key)
+    }
+
     /// Gives the process no further calls and ends it with its last one.
     pub(crate) fn discard(mut self) {
+        self.discard_when_dropped();
+    }
+
+    pub(crate) const fn discard_when_dropped(&mut self) {
         self.is_reusable = false;
     }
 

@@ -1,5 +1,5 @@
 //! A version that is ready for calls. This file contains the path of a call over the Runtime API, `http_call.rs` the
-//! one to an HTTP server.
+//! one to an HTTP server, and `script/engine_call.rs` the one to the engine of a script.
 
 use std::{
     future::poll_fn,
@@ -22,6 +22,7 @@ use crate::{
     pool::{ProcessLease, ProcessPool},
     runtime_api::{REPLY_OVERHEAD, describe_error},
     runtime_api_session::{CallEvent, ProcessReply},
+    script::call_engine,
     streamed_reply::StreamedReply,
 };
 
@@ -113,6 +114,9 @@ impl Prepared for PreparedProgram {
         permit.pause();
         let is_background = call.is_background();
         let mut permits = CallPermits { _pool: self.pool.acquire_permit()?, worker: permit, is_background };
+        if let Some(script) = &self.pool.template.files.script {
+            return call_engine(&self.pool, script, call, permits, life).await;
+        }
         if self.pool.template.spec.process.http {
             return http_call::send(&self.pool, call, permits).await;
         }

@@ -1,8 +1,9 @@
 //! Scripts whose engine is a program. Unlike a user's server, such a program is the platform's own, so it reports
 //! failures, and says to which call each of its requests and lines belongs. Its side is in `crates/js/library/v8`.
 
-mod call_token; // what a call passes on, as a header
+mod call_token; // the header that names a call
 mod engine_cache; // the bounded folder for compiled code
+mod engine_call; // a call, until its background work has ended
 mod headers; // the headers between the node and the engine
 mod tagged_log; // lines that name their call
 
@@ -17,7 +18,8 @@ use tempfile::TempDir;
 use self::engine_cache::EngineCache;
 pub(crate) use self::{
     call_token::CallTokens,
-    headers::{find_failure, hide_coding, restore_request},
+    engine_call::call_engine,
+    headers::{hide_coding, refuse_stopped, restore_request},
     tagged_log::TaggedLog,
 };
 use crate::{
@@ -43,6 +45,8 @@ pub struct ScriptProgram {
     pub variables: Vec<(String, String)>,
     /// The arguments of one process.
     pub arguments: Box<dyn Fn(ScriptPorts) -> Vec<String> + Send + Sync>,
+    /// With `streaming`: how long a call may go on after its response.
+    pub stream_idle: Duration,
 }
 
 /// The ports of a process, on 127.0.0.1.
@@ -67,7 +71,7 @@ impl PreparedScript {
     /// Blocks.
     pub(crate) fn new(program: ScriptProgram, cache: TempDir, spec: &FunctionSpec) -> io::Result<Self> {
         let cache = EngineCache::new(cache, program.folder.path())?;
-        Ok(Self { program, tokens: CallTokens::new(), cache, memory: spec.limits.memory })
+        Ok(Self { program, tokens: CallTokens::new(spec.limits.timeout), cache, memory: spec.limits.memory })
     }
 
     pub(crate) fn for_sandbox(&self) -> SandboxEngine<'_> {

@@ -1,15 +1,16 @@
 //! The cluster's state for the programs of one function: the HTTP interface of `onrush_store_api` below `/v1`.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
-use onrush_invoke::{Body, BodyError, Deadline, headers::depth::raise_depth};
+use onrush_invoke::{Body, BodyError, Deadline, ParentCall, headers::depth::raise_depth};
 use onrush_server::IncomingBody;
 use onrush_store_api::{ClusterState, HeldBodies, PlatformAccess, StateAccess, StoreScope};
 use onrush_types::{Code, FunctionName, FunctionSpec};
 
 use crate::{
+    pool::RequestOwner,
     runtime_api_session::RuntimeApiSession,
     script::{self, CallTokens},
 };
@@ -46,9 +47,13 @@ pub(crate) fn function_access(
 }
 
 impl ProgramAccess {
-    async fn answer_script(&self, tokens: CallTokens, held: &HeldBodies, mut request: Request<Body>) -> Response<Body> {
-        let parent = tokens.redeem(request.headers_mut());
-        let is_outgoing = script::restore_request(&mut request);
+    async fn answer_script(
+        &self,
+        parent: ParentCall,
+        held: &HeldBodies,
+        mut request: Request<Body>,
+        is_outgoing: bool,
+    ) -> Response<Body> {
         if let Some(response) = held.answer(&request) {
             return response;
         }
@@ -80,7 +85,14 @@ impl StateApi {
         let broken = |error| BodyError::new(Code::BadRequest, format!("the request's body broke off: {error}"));
         let mut request = request.map(|body| Body::stream(body.map_err(broken)));
         if let Some(tokens) = tokens {
-            return access.answer_script(*tokens, &session.held_bodies, request).await;
+            let owner = tokens.redeem(request.headers_mut(), &session.running);
+            let is_outgoing = script::restore_request(&mut request);
+            let Ok(RequestOwner { parent, life }) = owner else { return script::refuse_stopped(is_outgoing) };
+            let answer = pin!(access.answer_script(parent, &session.held_bodies, request, is_outgoing));
+            return match life {
+                Some(life) => life.unless_stopped(answer).await.unwrap_or_else(|_| script::refuse_stopped(is_outgoing)),
+                None => answer.await,
+            };
         }
 
         if PlatformAccess::owns_path(request.uri().path()) {

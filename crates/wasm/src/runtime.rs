@@ -194,6 +194,11 @@ impl WasmRuntime {
         self.cluster_state.set(state).unwrap_or_else(|_| debug!("the cluster's state is already set"));
     }
 
+    /// How long the call of a function with `streaming` may go on without progress of its response.
+    pub fn stream_idle(&self) -> Duration {
+        self.config.stream_idle
+    }
+
     /// The linear memory of all live instances, in bytes.
     pub fn memory_in_use(&self) -> u64 {
         self.memory_budget.used()

@@ -2,6 +2,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { cacheControl } from "../runtime/cache-purge.js";
+import { CallWork, processWork } from "./work.js";
 
 /** @typedef {{ waitUntil(promise: unknown): void }} Context */
 
@@ -16,12 +17,6 @@ const UNOPENED_BODY_MS = 1_000;
 
 const calls = new AsyncLocalStorage();
 
-/**
- * The work of `waitUntil` that is not done, of all calls.
- * @type {Set<Promise<unknown>>}
- */
-const pendingWork = new Set();
-
 /** The third argument of the handler `fetch`. */
 class ExecutionContext {
   /** No caller can set any. */
@@ -33,8 +28,10 @@ class ExecutionContext {
 
   /** @param {unknown} promise */
   waitUntil(promise) {
-    const work = trackWork(promise);
-    currentCall()?.extend(work);
+    const call = currentCall();
+    const work = Promise.resolve(promise);
+    (call?.work ?? processWork).waitUntil(work);
+    call?.extend(work);
   }
 
   /** There is no origin server to pass a request to. */
@@ -66,7 +63,6 @@ export class Call {
   #hasReturned = false;
   #pendingTasks = 0;
   #isWatched = false;
-  #exchange;
 
   /**
    * @param {string} token From the node. It starts with the call's id.
@@ -77,7 +73,8 @@ export class Call {
     this.token = token;
     this.method = request.method;
     this.url = request.url;
-    this.#exchange = exchange;
+    this.exchange = exchange;
+    this.work = new CallWork(token);
   }
 
   /**
@@ -90,12 +87,12 @@ export class Call {
     return calls.run(this, work, this, request);
   }
 
-  /** @param {Promise<unknown>} work Delays the end of the call. */
+  /** @param {Promise<unknown>} work Keeps the bodies that the call has received open. */
   extend(work) {
     // Deno tells when the response is sent only if it is asked before it has the response. That slows the call.
     if (!this.#isWatched && !this.#hasReturned) {
       this.#isWatched = true;
-      this.extend(this.#exchange.completed);
+      this.extend(this.exchange.completed);
     }
     this.#pendingTasks += 1;
     const finish = () => {
@@ -160,19 +157,12 @@ export function currentCall() {
 }
 
 /**
- * Keeps the process from ending before the work is done.
- * @param {unknown} promise
+ * What `work` starts belongs to the process, and not to the current call.
+ * @template Result
+ * @param {() => Result} work
  */
-export function trackWork(promise) {
-  const work = Promise.resolve(promise)
-    .catch((error) => console.error("waitUntil:", error))
-    .then(() => pendingWork.delete(work));
-  pendingWork.add(work);
-  return work;
-}
-
-export async function finishWork() {
-  while (pendingWork.size > 0) await Promise.all(pendingWork);
+export function runOutsideCalls(work) {
+  return calls.run(undefined, work);
 }
 
 /** @param {string} text Lines, each with its line end. */

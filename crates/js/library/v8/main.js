@@ -8,11 +8,12 @@ import { applySettings, processVariables } from "../runtime/settings.js";
 import { describeException, formatStack, withCaller } from "../runtime/stack-trace.js";
 import { noteOwnStream } from "./bodies.js";
 import { nameModules } from "./bundle.js";
-import { currentCall, finishWork, tagLines } from "./call.js";
+import { currentCall, runOutsideCalls, tagLines } from "./call.js";
 import { Deno } from "./deno.js";
 import { SECRET_PREFIX } from "./host.js";
 import { serve } from "./serve.js";
 import { fetch } from "./transport.js";
+import { finishWork } from "./work.js";
 
 export { evaluators, namespaces } from "./commonjs.js";
 
@@ -26,10 +27,6 @@ const INFO_LEVEL = 1;
 const MESSAGES = [
   [/, run again with the --allow-net flag/g, "; list the host in `egress`"],
   [/, run again with the --allow-\w+ flag/g, ", which scripts do not have"],
-  [
-    /(?<=Error: |BadResource: )(?:Request closed|Cannot read body as underlying resource unavailable)/g,
-    "$&; read the request's body before you return the response",
-  ],
 ];
 
 class FixedLengthStream extends identityStreams.FixedLengthStream {
@@ -58,9 +55,19 @@ export async function start(program, importEntry) {
   }
 }
 
+const denoSetInterval = globalThis.setInterval;
+
+/**
+ * An interval outlasts the call that starts it, however that call ends.
+ * @param {Parameters<typeof denoSetInterval>} parameters
+ */
+function setInterval(...parameters) {
+  return runOutsideCalls(() => denoSetInterval(...parameters));
+}
+
 function defineGlobals() {
   const globals = { ...identityStreams, Cache, CacheStorage, caches, FixedLengthStream, fetch: withCaller(fetch) };
-  for (const [name, value] of Object.entries(globals)) {
+  for (const [name, value] of Object.entries({ ...globals, setInterval })) {
     Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
   }
   // By these, libraries recognize a browser. Their data would also be lost with the process.

@@ -13,11 +13,18 @@ import { settings } from "../runtime/settings.js";
 import { restoreBody } from "./bodies.js";
 import { Call, currentCall, tagLines } from "./call.js";
 import { callPort, Deno } from "./deno.js";
+import { isStreamed } from "./internals.js";
+import { completeResponse } from "./response.js";
 import { CALL_HEADER } from "./transport.js";
+import { Upload } from "./upload.js";
 import { Request, Response } from "./web.js";
+import { isAbandoned, runCommand } from "./work.js";
 
 /** Its value is the reason. */
 const FAILURE_HEADER = "x-onrush-failure";
+
+/** Of a request that is about a call, instead of being one. */
+const COMMAND_HEADER = "x-onrush-command";
 
 /** @type {import("../runtime/handlers.js").Handlers} */
 let handlers;
@@ -35,12 +42,37 @@ export function serve(found) {
 function receive(request, exchange) {
   const token = request.headers.get(CALL_HEADER);
   // A probe of the node.
-  if (token === null) return new Response(null, { status: 204 });
-  return new Call(token, request, exchange).run(dispatch, request);
+  if (token === null) return acknowledge();
+  const command = request.headers.get(COMMAND_HEADER);
+  if (command !== null) return runCommand(command, token).then(acknowledge);
+  if (isAbandoned(token)) return acknowledge();
+  return new Call(token, request, exchange).run(answer, request);
+}
+
+function acknowledge() {
+  return new Response(null, { status: 204 });
 }
 
 /**
  * Returns a promise only if it has to wait, because promises are a large part of the cost of a small call.
+ * @param {Call} call
+ * @param {globalThis.Request} request
+ */
+function answer(call, request) {
+  const { work, exchange } = call;
+  if (call.method !== "GET" && call.method !== "HEAD") work.upload = Upload.attach(request);
+  const result = dispatch(call, request);
+  if (result instanceof Response) return completeResponse(result, request, work, exchange);
+
+  work.beginTask();
+  const complete = (/** @type {globalThis.Response} */ response) => {
+    work.endTask();
+    return completeResponse(response, request, work, exchange);
+  };
+  return result.then(complete, (error) => complete(fail(error)));
+}
+
+/**
  * @param {Call} call
  * @param {globalThis.Request} request
  * @returns {globalThis.Response | Promise<globalThis.Response>}
@@ -93,7 +125,9 @@ async function respondAfter(work, call) {
 function checkResponse(response, call, request) {
   if (!(response instanceof Response)) return refuse(describeWrongResult(response));
   if (response.status === 0) return refuse("the handler returned Response.error(); expected a response with a status");
-  if (response.bodyUsed) return refuse("the body of the handler's response has already been read; return a clone()");
+  if (response.bodyUsed || (isStreamed(response) && response.body?.locked)) {
+    return refuse("the body of the handler's response has already been read; return a clone()");
+  }
   recordStatus(call, response.status);
   const restored = call.ownStreams > 0 ? restoreBody(response, request) : response;
   call.endHandler();

@@ -1,6 +1,7 @@
 // `cloudflare:workers`, without Durable Objects and RPC.
 
-import { currentCall, trackWork } from "./call.js";
+import { currentCall } from "./call.js";
+import { processWork } from "./work.js";
 
 export { env, WorkerEntrypoint } from "../runtime/handlers.js";
 
@@ -8,5 +9,5 @@ export { env, WorkerEntrypoint } from "../runtime/handlers.js";
 export function waitUntil(promise) {
   const call = currentCall();
   if (call) call.context.waitUntil(promise);
-  else trackWork(promise);
+  else processWork.waitUntil(promise);
 }

@@ -27,7 +27,8 @@ pub(super) const IMPORT_MAP: &str = "imports.json";
 pub(super) const MAIN_MODULE: &str = "main.mjs";
 
 /// The parts of the library that Deno needs.
-const SHARED: [&str; 5] = ["runtime/", "v8/", "web/blob/bytes.js", "web/fetch/header-list.js", "web/idl.js"];
+const SHARED: [&str; 6] =
+    ["runtime/", "v8/", "web/blob/bytes.js", "web/fetch/header-list.js", "web/fetch/wrong-length.js", "web/idl.js"];
 
 /// Modules of the snapshot engine that the bindings import, and those that take their place.
 const REPLACED: [(&str, &str); 9] = [

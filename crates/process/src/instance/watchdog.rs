@@ -1,13 +1,10 @@
 //! Replaces a server that has missed a deadline, and then answers no request or probe for a further timeout.
-//!
-//! An engine has one thread for all its calls, and answers probes itself, so it gets less time.
 
-use std::{
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
+mod engine; // the shorter times for the engine of a script
+
+use std::sync::{
+    Arc, Weak,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use onrush_invoke::Deadline;
@@ -17,31 +14,35 @@ use tokio::{
 };
 
 use super::ProcessInstance;
-use crate::{http_call::DEADLINE_TOLERANCE, http_probe::probe_http, metrics};
-
-/// How long an engine may take to answer a probe.
-const ENGINE_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::{http_probe::probe_http, metrics};
 
 /// Whether a server has sent anything since its watchdog started.
 #[derive(Default)]
 pub(crate) struct Liveness {
     is_watched: AtomicBool,
     is_silent: AtomicBool,
-    /// An engine has missed a deadline, and has not answered its probe yet.
+    /// An engine has missed a deadline or a probe, and has sent nothing since.
     is_blocked: AtomicBool,
 }
 
 impl Liveness {
     /// Whether further calls would probably wait behind an endless loop.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.is_blocked.load(Relaxed) && self.is_silent.load(Relaxed)
+        self.is_blocked.load(Relaxed)
+    }
+
+    /// Keeps new calls from an engine until it sends anything.
+    pub(crate) fn set_blocked(&self) {
+        self.is_blocked.store(true, Relaxed);
     }
 
     /// The server has sent a head, or a part of a body.
     pub(crate) fn record_output(&self) {
         // Not written otherwise, so that cores do not contend for the cache line.
-        if self.is_silent.load(Relaxed) {
-            self.is_silent.store(false, Relaxed);
+        for flag in [&self.is_silent, &self.is_blocked] {
+            if flag.load(Relaxed) {
+                flag.store(false, Relaxed);
+            }
         }
     }
 }
@@ -51,9 +52,6 @@ impl ProcessInstance {
     pub(crate) fn watch(self: &Arc<Self>, deadline: Deadline) {
         // The last calls may be dropped together with the runtime.
         let Ok(runtime) = Handle::try_current() else { return };
-        if self.template.files.script.is_some() && deadline.remaining() < DEADLINE_TOLERANCE {
-            self.liveness.is_blocked.store(true, Relaxed);
-        }
         if self.liveness.is_watched.swap(true, Relaxed) {
             return;
         }
@@ -64,7 +62,6 @@ impl ProcessInstance {
             if let Some(instance) = find_unresponsive(&instance, deadline).await {
                 instance.replace().await;
             }
-            liveness.is_blocked.store(false, Relaxed);
             liveness.is_watched.store(false, Relaxed);
         });
     }
@@ -73,20 +70,15 @@ impl ProcessInstance {
         self.liveness.is_silent.load(Relaxed) && self.frozen.lock().is_none() && self.session.end_reason().is_none()
     }
 
-    async fn replace(self: Arc<Self>) {
-        let is_engine = self.template.files.script.is_some();
-        let why = if is_engine {
-            "the script kept computing after a missed deadline"
-        } else {
-            "the server answered no request or probe for a further timeout after a missed deadline"
-        };
+    /// Takes the process out of its pool, which kills it after its last call.
+    fn retire(&self, why: &'static str) {
         self.template.log_event(&format!("{why}; it is replaced"));
         metrics::record_crash();
         self.session.end(why);
-        if is_engine {
-            // The pool kills it after its last call, which may still be answered.
-            return;
-        }
+    }
+
+    async fn replace(self: Arc<Self>) {
+        self.retire("the server answered no request or probe for a further timeout after a missed deadline");
         Arc::clone(&self).stop().await;
         // Its remaining calls would keep it alive.
         self.group.kill();
@@ -104,8 +96,7 @@ async fn find_unresponsive(instance: &Weak<ProcessInstance>, deadline: Deadline)
         let port = instance.http_port.as_ref()?.number();
         let tolerance = Arc::clone(&template.options_tolerance);
         let probe = probe_http(Arc::clone(&instance.program), port, template.spec.process.ready.clone(), tolerance);
-        let timeout = if template.files.script.is_some() { ENGINE_PROBE_TIMEOUT } else { template.spec.limits.timeout };
-        Some((probe, Instant::now() + timeout))
+        Some((probe, Instant::now() + template.spec.limits.timeout))
     })?;
     if let Ok(Some(_status)) = timeout_at(until, probe).await {
         return None;

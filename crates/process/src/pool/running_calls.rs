@@ -1,10 +1,16 @@
-//! The calls that a process is running. A request of the process does not say which of them it belongs to, so what it
-//! inherits is estimated, in a way that never cuts work short.
+//! The calls that a process is running. Only an engine says which of them a request belongs to. For other programs,
+//! what a request inherits is estimated, in a way that never cuts work short.
+
+use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_invoke::{CallStart, ParentCall};
+use onrush_runtime::{CallLife, CallStopped};
 use parking_lot::Mutex;
 use slab::Slab;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
+
+/// How many stopped calls of an engine are remembered, because their handlers may still run.
+const MAX_STOPPED: usize = 16_384;
 
 /// One entry for each running call.
 #[derive(Default)]
@@ -17,12 +23,16 @@ pub(crate) struct RunningCalls {
 struct CallTable {
     calls: Slab<RunningCall>,
     last_serial: u64,
+    /// When the calls started that have timed out or were cancelled.
+    stopped: BTreeSet<Instant>,
 }
 
 struct RunningCall {
     /// Tells a call from a later one with the same key.
     serial: u64,
     call: ParentCall,
+    /// Only for the calls of an engine.
+    life: Option<Arc<CallLife>>,
     /// Requests to the platform that are attributed to it and have no response yet.
     pending_requests: u32,
 }
@@ -35,13 +45,25 @@ pub(crate) struct AttributedRequest<'a> {
     pub(crate) parent: ParentCall,
 }
 
+/// The call to which a request of an engine belongs.
+pub(crate) struct RequestOwner {
+    pub(crate) parent: ParentCall,
+    /// `None` if the request belongs to no running call.
+    pub(crate) life: Option<Arc<CallLife>>,
+}
+
 impl RunningCalls {
     /// Returns the key for [`Self::remove`].
     pub(super) fn add(&self, call: ParentCall) -> usize {
+        self.insert(call, None)
+    }
+
+    /// The same for a call that [`Self::find`] finds.
+    pub(crate) fn insert(&self, call: ParentCall, life: Option<Arc<CallLife>>) -> usize {
         let mut table = self.table.lock();
         table.last_serial += 1;
         let serial = table.last_serial;
-        let key = table.calls.insert(RunningCall { serial, call, pending_requests: 0 });
+        let key = table.calls.insert(RunningCall { serial, call, life, pending_requests: 0 });
         drop(table);
         self.added.notify_one();
         key
@@ -49,13 +71,36 @@ impl RunningCalls {
 
     /// Returns while a call runs, or if one has started since the last time.
     pub(crate) async fn wait_for_call(&self) {
-        if self.table.lock().calls.is_empty() {
+        if self.is_empty() {
             self.added.notified().await;
         }
     }
 
-    pub(super) fn remove(&self, key: usize) {
+    pub(crate) fn remove(&self, key: usize) {
         self.table.lock().calls.try_remove(key);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.table.lock().calls.is_empty()
+    }
+
+    /// Keeps refusing the requests of a call after it is removed.
+    pub(crate) fn remember_stopped(&self, started: Instant) {
+        let stopped = &mut self.table.lock().stopped;
+        stopped.insert(started);
+        if stopped.len() > MAX_STOPPED {
+            stopped.pop_first();
+        }
+    }
+
+    /// The call with this key and start; `None` if it has finished.
+    pub(crate) fn find(&self, key: usize, started: Instant) -> Result<Option<RequestOwner>, CallStopped> {
+        let table = self.table.lock();
+        match table.calls.get(key).filter(|running| running.call.started == Some(CallStart::Exact(started))) {
+            Some(running) => Ok(Some(RequestOwner { parent: running.call.clone(), life: running.life.clone() })),
+            None if table.stopped.contains(&started) => Err(CallStopped),
+            None => Ok(None),
+        }
     }
 
     /// The lowest depth, which never cuts a chain early.
@@ -135,7 +180,7 @@ mod tests {
     #[test]
     fn concurrent_calls_pass_on_the_latest_deadline_and_no_trace() {
         let calls = RunningCalls::default();
-        let start = tokio::time::Instant::now();
+        let start = Instant::now();
         let [early, late] = [1, 9].map(|seconds| ParentCall {
             depth: 0,
             deadline: Some(Deadline::after(Duration::from_secs(seconds))),

@@ -95,6 +95,7 @@ impl ProcessPool {
     /// Returns how many processes had calls.
     async fn sample(self: &Arc<Self>) -> u32 {
         let running = self.state.lock().take_busy_times(Instant::now());
+        running.iter().filter(|(busy, _)| !busy.is_zero()).for_each(|(_, process)| process.watch_engine());
         let mut sampled = Vec::new();
         if !running.is_empty() {
             let read = move || running.into_iter().map(|(busy, process)| (busy, process.sample_usage())).collect();

@@ -1,79 +1,91 @@
-//! What a call passes on to the work that it starts, as a header that the engine returns with each of its requests. The
-//! node keeps nothing, because that work may outlast the response.
+//! Names a call, in a header that the engine returns with each of its requests.
 
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use onrush_invoke::{CallStart, Deadline, ParentCall, headers::depth::DEPTH};
+use onrush_invoke::{CallStart, Deadline, ParentCall};
+use onrush_runtime::CallStopped;
 use onrush_types::InvocationId;
 use tokio::time::Instant;
 
-/// `ID DEPTH START DEADLINE [TRACE]`. The engine reads only the id.
-const CALL: HeaderName = HeaderName::from_static("x-onrush-call");
+use crate::pool::{RequestOwner, RunningCalls};
 
-const TRACE: HeaderName = HeaderName::from_static("traceparent");
+/// `ID KEY START DEPTH`. The engine reads only the id.
+pub(super) const CALL: HeaderName = HeaderName::from_static("x-onrush-call");
 
 /// Writes and reads the tokens of a version.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CallTokens {
     /// Times are nanoseconds since then.
     epoch: Instant,
+    /// The function's own.
+    timeout: Duration,
 }
 
 impl CallTokens {
-    pub(super) fn new() -> Self {
-        Self { epoch: Instant::now() }
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self { epoch: Instant::now(), timeout }
     }
 
-    /// Adds the token to the headers of a call that starts now.
-    pub(crate) fn issue(self, id: InvocationId, deadline: Deadline, headers: &mut HeaderMap) {
-        let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-        let depth = text(DEPTH).and_then(|depth| depth.parse::<u32>().ok()).unwrap_or_default();
-        let trace = text(TRACE).unwrap_or_default();
-        let [start, end] = [Instant::now(), deadline.instant()].map(|time| (time - self.epoch).as_nanos());
-        if let Ok(token) = HeaderValue::try_from(format!("{id} {depth} {start} {end} {trace}").trim_end()) {
-            headers.insert(CALL, token);
-        }
+    /// The token of the call that has this key among the [`RunningCalls`] of its process.
+    pub(super) fn issue(self, id: InvocationId, key: usize, started: Instant, depth: u32) -> HeaderValue {
+        let start = (started - self.epoch).as_nanos();
+        HeaderValue::try_from(format!("{id} {key} {start} {depth}")).expect("an id and numbers are ASCII")
     }
 
-    /// Removes the token from a request of the engine. The top level of a script has none.
-    pub(crate) fn redeem(self, headers: &mut HeaderMap) -> ParentCall {
-        headers.remove(CALL).and_then(|token| self.parse(token.to_str().ok()?)).unwrap_or_default()
+    /// Removes the token from a request of the engine, and finds its call. The top level of a script and intervals have
+    /// no token. A timer that has outlived its call gets a new deadline.
+    pub(crate) fn redeem(self, headers: &mut HeaderMap, calls: &RunningCalls) -> Result<RequestOwner, CallStopped> {
+        let token = headers.remove(CALL).and_then(|token| self.parse(token.to_str().ok()?));
+        let Some((key, started, depth)) = token else {
+            return Ok(RequestOwner { parent: ParentCall::default(), life: None });
+        };
+        Ok(calls.find(key, started)?.unwrap_or_else(|| {
+            let deadline = Some(Deadline::after(self.timeout));
+            let started = Some(CallStart::Exact(started));
+            RequestOwner { parent: ParentCall { depth, deadline, started, ..ParentCall::default() }, life: None }
+        }))
     }
 
-    fn parse(self, token: &str) -> Option<ParentCall> {
-        let mut parts = token.splitn(5, ' ').skip(1);
-        let depth = parts.next()?.parse().ok()?;
-        let mut next_time = || self.epoch.checked_add(Duration::from_nanos(parts.next()?.parse().ok()?));
-        let (start, end) = (next_time()?, next_time()?);
-        let trace = parts.next().and_then(|trace| HeaderValue::from_str(trace).ok());
-        Some(ParentCall {
-            depth,
-            deadline: Some(Deadline::at(end)),
-            trace,
-            started: Some(CallStart::Exact(start)),
-            is_in_attempt: false,
-        })
+    fn parse(self, token: &str) -> Option<(usize, Instant, u32)> {
+        let mut parts = token.split(' ').skip(1);
+        let key = parts.next()?.parse().ok()?;
+        let started = self.epoch.checked_add(Duration::from_nanos(parts.next()?.parse().ok()?))?;
+        Some((key, started, parts.next()?.parse().ok()?))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use onrush_runtime::CallLife;
+
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_secs(5);
+
     #[tokio::test(start_paused = true)]
-    async fn a_token_gives_the_call_that_got_it() {
-        let tokens = CallTokens::new();
+    async fn a_request_has_the_deadline_of_its_call_or_a_new_one_or_is_refused() {
+        let tokens = CallTokens::new(TIMEOUT);
+        let calls = RunningCalls::default();
+        let started = Instant::now();
+        let parent = ParentCall { depth: 7, ..ParentCall::new(&HeaderMap::new(), Deadline::after(TIMEOUT)) };
+        let key = calls.insert(parent.clone(), Some(CallLife::new()));
+        let token = tokens.issue(InvocationId::new(), key, started, parent.depth);
+        let redeem = |token: &HeaderValue| {
+            let mut headers = HeaderMap::from_iter([(CALL, token.clone())]);
+            let owner = tokens.redeem(&mut headers, &calls);
+            assert!(headers.is_empty());
+            owner.map(|owner| owner.parent)
+        };
         tokio::time::advance(Duration::from_secs(3)).await;
-        let deadline = Deadline::after(Duration::from_secs(5));
-        let traced = [(DEPTH, HeaderValue::from(7)), (TRACE, HeaderValue::from_static("00-a b"))];
-        for mut headers in [HeaderMap::new(), HeaderMap::from_iter(traced)] {
-            let expected = ParentCall::new(&headers, deadline);
-            tokens.issue(InvocationId::new(), deadline, &mut headers);
-            assert_eq!(tokens.redeem(&mut headers), expected);
-            assert!(!headers.contains_key(CALL));
-        }
-        let mut invalid = HeaderMap::from_iter([(CALL, HeaderValue::from_static("a 1 x"))]);
-        assert_eq!(tokens.redeem(&mut invalid), ParentCall::default());
+        assert_eq!(redeem(&token), Ok(parent.clone()));
+
+        calls.remove(key);
+        assert_eq!(calls.insert(ParentCall::new(&HeaderMap::new(), Deadline::after(TIMEOUT)), None), key);
+        assert_eq!(redeem(&token), Ok(ParentCall { deadline: Some(Deadline::after(TIMEOUT)), ..parent }));
+
+        calls.remember_stopped(started);
+        assert_eq!(redeem(&token), Err(CallStopped));
+        assert_eq!(redeem(&HeaderValue::from_static("a 1 x")), Ok(ParentCall::default()));
     }
 }

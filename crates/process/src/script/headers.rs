@@ -2,12 +2,13 @@
 //! itself. These undo that, so that a script sends and gets the same on each engine.
 
 use http::{
-    HeaderMap, HeaderName, Request, Uri,
+    HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri,
     header::{
         ACCEPT, ACCEPT_ENCODING, ACCEPT_LANGUAGE, CONTENT_ENCODING, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT,
     },
 };
-use onrush_invoke::InvokeError;
+use onrush_invoke::{Body, InvokeError};
+use onrush_runtime::CallStopped;
 use onrush_types::Code;
 
 /// Of a response to a call: why the call has failed, as the name of a form's field.
@@ -21,6 +22,9 @@ const STREAM_LENGTH: HeaderName = HeaderName::from_static("x-onrush-content-leng
 
 /// Of a response to a request: its `content-encoding`.
 const CODING: HeaderName = HeaderName::from_static("x-onrush-content-encoding");
+
+/// Of a response to a request for another host: `fetch` fails, with the body as its reason.
+const FETCH_ERROR: HeaderName = HeaderName::from_static("x-onrush-fetch-error");
 
 /// The value of a header that the request does not have.
 const ABSENT: &str = "x-onrush-absent";
@@ -53,6 +57,21 @@ pub(crate) fn restore_request<B>(request: &mut Request<B>) -> bool {
     let uri = format!("/v1/cache/fetch?url={url}").parse();
     *request.uri_mut() = uri.unwrap_or_else(|_| Uri::from_static("/v1/cache/fetch"));
     true
+}
+
+/// The response to a request of a call that has timed out or was cancelled.
+pub(crate) fn refuse_stopped(is_outgoing: bool) -> Response<Body> {
+    let message = CallStopped.to_string();
+    let mut response = if is_outgoing {
+        let mut response = Response::new(Body::from(message));
+        response.headers_mut().insert(FETCH_ERROR, HeaderValue::from_static("true"));
+        response
+    } else {
+        let document = serde_json::json!({ "code": Code::DeadlineExceeded.name(), "message": message });
+        Response::new(Body::from(document.to_string()))
+    };
+    *response.status_mut() = StatusCode::GATEWAY_TIMEOUT;
+    response
 }
 
 /// Keeps the engine from decoding a response.

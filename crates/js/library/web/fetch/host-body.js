@@ -3,6 +3,7 @@
 import { host } from "../../host.js";
 import { concatenate } from "../blob/bytes.js";
 import { getHeader } from "./header-list.js";
+import { wrongLength } from "./wrong-length.js";
 
 /** @typedef {import("../../host-api").Bytes} Bytes */
 /** @typedef {import("../blob/bytes.js").ChunkReader} ChunkReader */
@@ -134,12 +135,17 @@ export async function writeBody(reader, handle, contentLength) {
   const writer = new BatchWriter(handle, () => {
     reader.cancel(new TypeError("the receiver of the body has closed the connection"));
   });
+  /** @type {Bytes | undefined} */
+  let last;
   try {
     for (let chunk = await reader.read(); chunk !== null && !writer.isClosed; chunk = await reader.read()) {
       remaining -= chunk.length;
       if (remaining < 0) throw wrongLength("longer", contentLength);
-      if (!writer.add(chunk)) await writer.flushed;
+      // With the last byte, the receiver would take the body for complete.
+      if (remaining === 0) last ??= new Uint8Array(chunk);
+      else if (!writer.add(chunk)) await writer.flushed;
     }
+    if (last && !writer.isClosed) writer.add(last);
     await writer.flushed;
     if (writer.isClosed) return;
     if (remaining > 0) throw wrongLength("shorter", contentLength);
@@ -198,14 +204,4 @@ class BatchWriter {
     host.close(this.#handle);
     this.#onClosed();
   }
-}
-
-/**
- * @param {string} comparison
- * @param {string | null} contentLength
- */
-function wrongLength(comparison, contentLength) {
-  return new TypeError(
-    `the body is ${comparison} than its content-length of ${contentLength}; delete the header if you change the body`,
-  );
 }
