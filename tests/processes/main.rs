@@ -8,6 +8,7 @@ mod aws_clients;
 mod backup;
 mod bad_input;
 mod burst;
+mod call_life;
 mod clocks;
 mod command_line;
 mod compatibility;
