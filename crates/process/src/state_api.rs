@@ -70,6 +70,9 @@ impl ProgramAccess {
         if holds_body {
             held.hold(&mut response, expiry);
         }
+        if is_outgoing {
+            script::encode_location(&mut response);
+        }
         script::hide_coding(response.headers_mut());
         response
     }

@@ -9,6 +9,7 @@ import { asBytes, concatenate } from "../web/blob/bytes.js";
 import { deleteHeader, findHeader, getHeader, setHeader } from "../web/fetch/header-list.js";
 import { noteOwnStream, readStream, streamDecoded, streamSource } from "./bodies.js";
 import { currentCall } from "./call.js";
+import { decodeStream, FORMATS } from "./content-coding.js";
 import { Deno, nodePort } from "./deno.js";
 import { MAX_IDLE_CONNECTIONS, sendToNode } from "./node-client.js";
 import { DECLARED_LENGTH, ReadableStream, Request, Response } from "./web.js";
@@ -33,8 +34,6 @@ const SQL_URL = /^https?:\/\/api\.sql\.onrush\.internal\/sql$/;
 /** A larger object is read in chunks even if the script wants all of it. */
 const MAX_WHOLE_BYTES = 16 << 20;
 
-/** The formats of `DecompressionStream`. */
-const FORMATS = new Map(Object.entries({ gzip: "gzip", "x-gzip": "gzip", deflate: "deflate", br: "brotli" }));
 const NULL_BODY_STATUSES = [204, 205, 304];
 
 const denoFetch = globalThis.fetch;
@@ -147,19 +146,9 @@ function own(pending) {
  */
 function decode(response) {
   const coding = response.headers.get(CODING_HEADER);
-  const format = FORMATS.get(coding?.toLowerCase() ?? "");
-  const source = format ? response.body : null;
-  if (coding === null || source === null) return showCoding(response);
+  const body = coding !== null && response.body && decodeStream(response.body, coding);
+  if (!body) return showCoding(response);
 
-  // Lazily, so that the end of the call closes a source that was not read.
-  /** @type {ReadableStreamDefaultReader | undefined} */
-  let reader;
-  const pull = async (/** @type {ReadableStreamDefaultController} */ controller) => {
-    reader ??= source.pipeThrough(new DecompressionStream(/** @type {CompressionFormat} */ (format))).getReader();
-    const { done, value } = await reader.read();
-    return done ? controller.close() : controller.enqueue(value);
-  };
-  const body = new ReadableStream({ pull, cancel: (reason) => (reader ?? source).cancel(reason) }, { highWaterMark: 0 });
   const decoded = copyResponse(response, body);
   decoded.headers.delete(CODING_HEADER);
   decoded.headers.delete("content-length");

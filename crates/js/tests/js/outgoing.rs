@@ -20,6 +20,7 @@ on_both_engines! {
     a_forwarded_request_without_a_body_is_not_chunked,
     a_forwarded_request_does_not_follow_redirects,
     a_host_outside_of_egress_is_denied,
+    unusual_codings_and_redirects_give_the_same_results,
 }
 
 /// Answers each request with the number of its connection, and reports its first line and a chunked body.
@@ -185,6 +186,36 @@ async fn a_forwarded_request_does_not_follow_redirects(engine: ScriptEngine) {
     let response = function.get("/").await.unwrap();
     assert_eq!(response.status(), 302);
     assert_eq!(response.headers()["set-cookie"], "a=1");
+}
+
+async fn unusual_codings_and_redirects_give_the_same_results(engine: ScriptEngine) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let origin = format!("http://{}", listener.local_addr().unwrap());
+    let source = format!(
+        "export default async ({{ url }}) =>
+           new Response(await (await fetch('{origin}' + new URL(url).pathname)).text())"
+    );
+    let function = fixture_with_egress(&origin).using(engine).deploy(&source).await;
+    tokio::spawn(async move {
+        loop {
+            let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+            let mut lines = BufReader::new(reader).lines();
+            let line = lines.next_line().await.unwrap().unwrap();
+            while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+            let (head, body): (&str, &[u8]) = match line.split(' ').nth(1).unwrap() {
+                "/empty" => ("200 OK\r\ncontent-encoding: gzip", b""),
+                "/raw" => ("200 OK\r\ncontent-encoding: deflate", b"\xcb\xcf\x06\x00"),
+                "/zlib" => ("200 OK\r\ncontent-encoding: deflate", b"\x78\x9c\xcb\xcf\x06\x00\x01\x4b\x00\xdb"),
+                "/moved" => ("302 Found\r\nlocation: /grün", b""),
+                path => ("200 OK", path.as_bytes()),
+            };
+            let head = format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
+            writer.write_all(&[head.as_bytes(), body].concat()).await.unwrap();
+        }
+    });
+    for (path, text) in [("/empty", ""), ("/raw", "ok"), ("/zlib", "ok"), ("/moved", "/gr%C3%BCn")] {
+        assert_eq!(function.text(path).await, text, "{path}");
+    }
 }
 
 async fn a_host_outside_of_egress_is_denied(engine: ScriptEngine) {

@@ -4,7 +4,8 @@
 use http::{
     HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri,
     header::{
-        ACCEPT, ACCEPT_ENCODING, ACCEPT_LANGUAGE, CONTENT_ENCODING, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT,
+        ACCEPT, ACCEPT_ENCODING, ACCEPT_LANGUAGE, CONTENT_ENCODING, CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING,
+        USER_AGENT,
     },
 };
 use onrush_invoke::{Body, InvokeError};
@@ -80,4 +81,15 @@ pub(crate) fn hide_coding(headers: &mut HeaderMap) {
         headers.append(CODING, coding);
     }
     headers.remove(CONTENT_ENCODING);
+}
+
+/// Percent-encodes the bytes of a redirect's target that are not ASCII. The engine would take them for Latin-1.
+pub(crate) fn encode_location(response: &mut Response<Body>) {
+    let is_redirect = response.status().is_redirection();
+    let location = response.headers_mut().get_mut(LOCATION);
+    let Some(location) = location.filter(|location| is_redirect && !location.as_bytes().is_ascii()) else { return };
+    let encode = |byte: &u8| if byte.is_ascii() { char::from(*byte).to_string() } else { format!("%{byte:02X}") };
+    if let Ok(encoded) = HeaderValue::try_from(location.as_bytes().iter().map(encode).collect::<String>()) {
+        *location = encoded;
+    }
 }
