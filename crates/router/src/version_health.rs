@@ -107,7 +107,7 @@ impl VersionHealth {
         is_newly_avoided
     }
 
-    /// The workers that are avoided because a version fails there and not elsewhere, for the versions that `is_current`.
+    /// The workers that are avoided because a current version fails there and not elsewhere.
     pub(crate) fn report(&self, now: u64, is_current: impl Fn(&CallTarget) -> bool) -> Vec<AvoidedWorker> {
         let table = self.table.lock();
         let mut report = Vec::new();
