@@ -1,4 +1,5 @@
-//! `scratch`: the paths whose files may vanish. The rest of a package or image is read-only, and data elsewhere is refused.
+//! `scratch`: the paths whose files may vanish. The rest of a package or image is read-only, and data elsewhere is
+//! refused.
 
 mod database_files; // finds embedded databases
 mod disposable; // the usual places for temporary files, caches and logs

@@ -187,7 +187,7 @@ async fn a_command_cannot_lose_files_in_silence() {
     let migrate =
         |path| format!("python3 -c \"import sqlite3; sqlite3.connect('{path}').execute('create table a (b)')\"");
     deploy_server(&cluster, &[]).await.success();
-    assert_failed(&run(&cluster, 0, &migrate("db.sqlite3")).await, "the package is read-only");
+    assert_failed(&run(&cluster, 0, &migrate("db.sqlite3")).await, "is read-only, because written files vanish");
     assert_failed(&run(&cluster, 0, &migrate("/tmp/shop")).await, r#"scratch = ["/tmp/shop"]"#);
     let quiet = run(&cluster, 0, "touch /tmp/temporary").await;
     assert!(quiet.code == 0 && !quiet.stderr.contains("note:"), "{quiet:?}");

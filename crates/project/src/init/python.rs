@@ -225,7 +225,8 @@ impl PythonSources {
             "Django" if module.has_manage_script => {
                 // The check for missing migrations would create the database of a project that keeps no data.
                 format!(
-                    "python3 -c \"import runpy, django.core.management as it; it.BaseCommand.check_migrations = lambda _: None; \
+                    "python3 -c \"import runpy, django.core.management as it; \
+                     it.BaseCommand.check_migrations = lambda _: None; \
                      runpy.run_path('{}manage.py', run_name='__main__')\" runserver 127.0.0.1:$PORT --noreload",
                     module.root
                 )
