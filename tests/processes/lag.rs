@@ -92,6 +92,9 @@ async fn a_voter_that_is_behind_says_so_and_answers_from_current_nodes() {
 
     cluster.onrush(LAGGING, &["workflow", "start", "w"]).await.success();
     assert_eq!(send(&cluster, Method::PUT, &format!("{api}/v1/objects/photos/new")).await.0, 204);
+    let metrics = send(&cluster, Method::GET, &format!("{api}/metrics")).await.1;
+    let is_event = |line: &str| line.starts_with("onrush_calls_trigger_events_total") && line.contains("\"accepted\"");
+    assert!(metrics.lines().any(|line| is_event(line) && line.ends_with(" 1")), "the upload caused no event");
 
     for node in [0, LAGGING] {
         let names_node = |status: &Value| status["warnings"].to_string().contains("n3 is behind in catalog");

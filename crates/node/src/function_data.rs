@@ -53,8 +53,7 @@ impl FunctionData {
         let disks = VoterDisks::new(context, consensus);
         let calls = build_call_queue(base, context, &group_host, &disks, &objects)?;
         let workflows = build_workflows(base, context, &group_host, &calls);
-        let observed_objects =
-            ObservedObjects::new(objects.clone(), calls.clone(), context.catalog.clone(), Arc::clone(&context.clock));
+        let observed_objects = ObservedObjects::new(objects.clone(), calls.clone(), Arc::clone(&context.clock));
         let channels = build_channels(base, context);
         Ok(Self {
             group_host,

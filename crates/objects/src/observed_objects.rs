@@ -6,7 +6,6 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use futures::future::{join_all, try_join_all};
 use onrush_async_calls::{Announcement, CallQueue, EventSink, EventSource};
-use onrush_catalog::Catalog;
 use onrush_invoke::Body;
 use onrush_kv::{Consistency, Key, KeyRange, StoreError};
 use onrush_seams::WallClock;
@@ -14,7 +13,7 @@ use onrush_store_api::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStor
 use onrush_types::{Code, CodedError, ObjectChange, ObjectsSpec, StoreName, TriggerSource};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -34,7 +33,6 @@ const UPLOADS_FOLDER: &str = ".multipart/";
 pub struct ObservedObjects {
     objects: Arc<dyn ObjectStore>,
     queue: Arc<CallQueue>,
-    catalog: watch::Receiver<Arc<Catalog>>,
     clock: Arc<dyn WallClock>,
     /// How many calls have led to the changes.
     depth: u32,
@@ -67,24 +65,20 @@ fn is_observed(trigger: &ObjectsSpec, key: &str, change: ObjectChange) -> bool {
 
 impl ObservedObjects {
     /// Observes the changes that are made through the returned value.
-    pub fn new(
-        objects: Arc<dyn ObjectStore>,
-        queue: Arc<CallQueue>,
-        catalog: watch::Receiver<Arc<Catalog>>,
-        clock: Arc<dyn WallClock>,
-    ) -> Arc<Self> {
-        Arc::new(Self { objects, queue, catalog, clock, depth: 0 })
+    pub fn new(objects: Arc<dyn ObjectStore>, queue: Arc<CallQueue>, clock: Arc<dyn WallClock>) -> Arc<Self> {
+        Arc::new(Self { objects, queue, clock, depth: 0 })
     }
 
-    /// The triggers for a change of an object.
-    fn find_triggers(&self, name: &ObjectName, change: ObjectChange) -> Vec<EventSink> {
+    /// The triggers for a change of an object. They come from a current catalog: a missed event is never made up for.
+    async fn find_triggers(&self, name: &ObjectName, change: ObjectChange) -> Result<Vec<EventSink>, StoreError> {
+        let catalog = self.queue.current_catalog().await.map_err(|error| StoreError::new(error.code, error.why))?;
         let is_wanted = |source: &TriggerSource| match source {
             TriggerSource::Objects(objects) => {
                 objects.store == name.store.name && is_observed(objects, name.key.as_str(), change)
             }
             TriggerSource::Schedule(_) | TriggerSource::Webhook(_) | TriggerSource::Nats(_) => false,
         };
-        EventSink::find_all(&self.queue, &self.catalog.borrow(), &name.store.namespace, is_wanted)
+        Ok(EventSink::find_all(&self.queue, &catalog, &name.store.namespace, is_wanted))
     }
 
     async fn put_observed(
@@ -270,7 +264,7 @@ impl ObjectStore for ObservedObjects {
         object: NewObject,
         conditions: &Preconditions,
     ) -> Result<ObjectInfo, StoreError> {
-        let triggers = self.find_triggers(name, ObjectChange::Put);
+        let triggers = self.find_triggers(name, ObjectChange::Put).await?;
         if triggers.is_empty() {
             return self.objects.put_if(name, object, conditions).await;
         }
@@ -288,7 +282,7 @@ impl ObjectStore for ObservedObjects {
     }
 
     async fn delete_if(&self, name: &ObjectName, conditions: &Preconditions) -> Result<bool, StoreError> {
-        let triggers = self.find_triggers(name, ObjectChange::Delete);
+        let triggers = self.find_triggers(name, ObjectChange::Delete).await?;
         if triggers.is_empty() {
             return self.objects.delete_if(name, conditions).await;
         }

@@ -38,7 +38,7 @@ async fn bench() -> Bench {
     let queue = queue(Config::default(), &keys, catalog.watch());
     let objects = Arc::new(FakeObjectStore::default());
     let clock = Arc::new(FakeClock::default());
-    let observed = ObservedObjects::new(objects.clone(), Arc::clone(&queue), catalog.watch(), clock);
+    let observed = ObservedObjects::new(objects.clone(), Arc::clone(&queue), clock);
     Bench { objects, observed, queue, keys }
 }
 
@@ -55,7 +55,7 @@ async fn calls(bench: &Bench) -> Vec<(InvocationId, CallRecord)> {
 }
 
 async fn announce_deletion(observed: &ObservedObjects, key: &str) -> AnnouncedTriggers {
-    let triggers = observed.find_triggers(&name(key), ObjectChange::Delete);
+    let triggers = observed.find_triggers(&name(key), ObjectChange::Delete).await.unwrap();
     observed.announce(triggers, &name(key), ObjectChange::Delete).await.unwrap()
 }
 
@@ -73,7 +73,7 @@ async fn changes_below_the_prefix_start_the_function_once() {
     let calls = calls(&bench).await;
     assert_eq!(calls.len(), 2);
     assert!(calls.iter().all(|(_, call)| call.function.to_string() == "thumbnail.shop"));
-    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).remove(0);
+    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).await.unwrap().remove(0);
     assert!(trigger.announcements().await.unwrap().is_empty());
 }
 
@@ -87,7 +87,7 @@ async fn an_event_whose_node_has_failed_is_found_later() {
     }
     // The node ends here, before it has told anyone.
     bench.objects.delete(&name("in/deleted")).await.unwrap();
-    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).remove(0);
+    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).await.unwrap().remove(0);
     let follow = bench.observed.follow(&trigger);
     assert!(tokio::time::timeout(Duration::from_secs(25), follow).await.is_err());
     assert!(calls(&bench).await.is_empty(), "the node could still be at work");
@@ -103,7 +103,7 @@ async fn events_have_the_depth_of_their_change_even_if_they_are_found_later() {
     chained.delete(&name("in/a")).await.unwrap();
     let failing = ObservedObjects { depth: 3, ..ObservedObjects::clone(&bench.observed) };
     announce_deletion(&failing, "in/b").await;
-    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).remove(0);
+    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).await.unwrap().remove(0);
     assert!(tokio::time::timeout(Duration::from_secs(60), bench.observed.follow(&trigger)).await.is_err());
     assert_eq!(calls(&bench).await.iter().map(|(_, call)| call.depth).collect::<Vec<_>>(), [3, 3, 3]);
 }
@@ -146,7 +146,7 @@ async fn events(bench: &Bench) -> Vec<String> {
 }
 
 async fn recover_for_a_minute(bench: &Bench) {
-    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).remove(0);
+    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).await.unwrap().remove(0);
     assert!(tokio::time::timeout(Duration::from_secs(60), bench.observed.follow(&trigger)).await.is_err());
 }
 
@@ -190,6 +190,6 @@ async fn a_dropped_upload_leaves_no_object_and_no_announcement() {
     sleep(Duration::from_secs(1)).await;
 
     assert_eq!(bench.objects.head(&key, Consistency::Fresh).await, Ok(None));
-    let trigger = bench.observed.find_triggers(&key, ObjectChange::Put).remove(0);
+    let trigger = bench.observed.find_triggers(&key, ObjectChange::Put).await.unwrap().remove(0);
     assert!(trigger.announcements().await.unwrap().is_empty() && calls(&bench).await.is_empty());
 }
