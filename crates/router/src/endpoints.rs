@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use onrush_catalog::{Catalog, serves, share_of_cap};
-use onrush_types::{ClusterView, FunctionName, NodeId, NodeInfo};
+use onrush_types::{ClusterView, FunctionName, NodeId, NodeInfo, Revision};
 use tokio::sync::watch;
 
 use crate::{node_handle::NodeHandle, policy::CapacitySampler};
@@ -41,6 +41,8 @@ pub(crate) struct Endpoints {
     ids: Vec<NodeId>,
     /// The same as the policy takes them, in ascending order.
     pub(crate) numbers: Vec<u64>,
+    /// The nodes in `list` that are behind, with the revisions of their catalogs.
+    pub(crate) lagging: Vec<(NodeId, Revision)>,
     sampler: CapacitySampler,
     /// The index of this node in `list`.
     pub(crate) local: Option<usize>,
@@ -58,12 +60,13 @@ impl Endpoints {
         let local = found.iter().position(|(info, _)| info.id == view.me);
         let ids = found.iter().map(|(info, _)| info.id).collect();
         let numbers = found.iter().map(|(info, _)| info.id.0).collect();
+        let lagging = found.iter().filter_map(|(info, _)| Some((info.id, info.behind_at?))).collect();
         let list = found.into_iter().map(|(info, node)| {
             node.set_speed(info.speed.max(1));
             Endpoint { node, slots: f64::from(info.slots.max(1)) }
         });
         let list = list.collect();
-        Self { watch, catalog, list, ids, numbers, sampler, local }
+        Self { watch, catalog, list, ids, numbers, lagging, sampler, local }
     }
 
     /// The index of a node in `list`.

@@ -16,7 +16,6 @@ use tokio::{
 
 use self::{choose_node::hash_target, retry::CallHistory, session_node::FirstNode};
 use crate::{
-    attempt::RetryDecision,
     config::Config,
     endpoints::{ClusterWatch, Endpoints, remove_departed},
     failed_calls::FailedCalls,
@@ -31,6 +30,7 @@ use crate::{
 mod call_outcome; // which outcomes count as failures of a worker
 mod choose_node; // candidates and the policy's choice
 mod key_owner; // calls that share replies with the whole cluster
+mod lagging_workers; // workers that have missed a version or its secrets
 mod probes; // asks other nodes for their load
 mod readmission; // ejected nodes that have recovered
 mod retry; // what becomes of a call after a failed attempt
@@ -234,21 +234,11 @@ impl Router {
                 request = again;
                 continue;
             }
-            let time_left = deadline.remaining();
-            // Looked for first: without another node, the call takes nothing from the retry budget.
-            let next = self.choose_next_node(sharing.as_deref(), &target, &history).await;
-            let (Some(next), Some(again)) = (next, kept) else {
-                return Err(error.after_retries(history.may_have_run));
-            };
-            let decision = if error.is_start_failure() {
-                self.decide_after_failed_start(next.id, &target, time_left, &mut history)
-            } else {
-                self.decide_retry(&error, &target, time_left, &mut history)
-            };
-            tracing::debug!(invocation = %id, node = %node.id, next = %next.id, ?decision, %error, "call failed");
-            if decision == RetryDecision::GiveUp {
-                return Err(error.after_retries(history.may_have_run));
-            }
+            let Some(again) = kept else { return Err(error.after_retries(history.may_have_run)) };
+            let next = self.plan_retry(&error, sharing.as_deref(), &target, deadline, &mut history).await;
+            let next_id = next.as_ref().map(|next| next.id.0);
+            tracing::debug!(invocation = %id, node = %node.id, next = next_id, %error, "call failed");
+            let Some(next) = next else { return Err(error.after_retries(history.may_have_run)) };
             node = next;
             request = again;
         }

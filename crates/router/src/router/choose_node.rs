@@ -24,7 +24,7 @@ struct CallCandidates<'a> {
     /// The hash of the target.
     function: u64,
     tried: &'a [NodeId],
-    /// The nodes on which the version fails.
+    /// The nodes on which the version fails, or that have missed it or its secrets.
     avoided: Vec<AvoidedNode>,
     /// The concurrency cap of the function, if it is so low that not every node has a share.
     low_cap: Option<u32>,
@@ -186,7 +186,7 @@ impl Router {
             target,
             function: hash,
             tried,
-            avoided: self.versions.avoided(hash, now),
+            avoided: self.find_avoided(endpoints, target, hash, now),
             low_cap: cap.filter(|cap| usize::try_from(*cap).is_ok_and(|cap| cap < endpoints.list.len())),
             calls_per_process: version
                 .filter(|version| version.spec.has_processes())

@@ -32,7 +32,8 @@ impl Router {
         let endpoints = self.endpoints();
         let function = endpoints.catalog.functions.get(&target.function);
         let cap = function.and_then(|function| function.cap_of(function.versions.get(&target.version)));
-        let avoided = self.versions.avoided(hash_target(target), self.micros_since_start(Instant::now()));
+        let now = self.micros_since_start(Instant::now());
+        let avoided = self.find_avoided(&endpoints, target, hash_target(target), now);
         let is_allowed = |index: usize, node: &NodeHandle| {
             !tried.contains(&node.id)
                 && !node.is_ejected()

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_invoke::{CallTarget, InvokeError, Reached, SharingOptions};
+use onrush_invoke::{CallTarget, Deadline, InvokeError, Reached, SharingOptions};
 use onrush_types::NodeId;
 use tokio::time::Instant;
 
@@ -77,6 +77,33 @@ impl Router {
         self.choose_node_for(sharing, target, &history.tried).await
     }
 
+    /// The node that gets a call after it has failed; none if it is not sent again.
+    pub(super) async fn plan_retry(
+        &self,
+        error: &InvokeError,
+        sharing: Option<&SharingOptions>,
+        target: &CallTarget,
+        deadline: Deadline,
+        history: &mut CallHistory,
+    ) -> Option<Arc<NodeHandle>> {
+        let time_left = deadline.remaining();
+        // Looked for first: without another node, the call takes nothing from the retry budget.
+        let next = self.choose_next_node(sharing, target, history).await;
+        let next = next.filter(|next| !self.lacks_version(target, next.id));
+        let decision = match &next {
+            None => RetryDecision::GiveUp,
+            Some(next) if error.is_start_failure() => {
+                self.decide_after_failed_start(next.id, target, time_left, history)
+            }
+            Some(_) => self.decide_retry(error, target, time_left, history),
+        };
+        match decision {
+            RetryDecision::Retry | RetryDecision::Reroute => next,
+            RetryDecision::GiveUp if time_left < self.config.min_remaining => None,
+            RetryDecision::GiveUp => self.choose_outdated_node(error, target, &history.tried),
+        }
+    }
+
     /// The next node for a call that `node` has refused because the version is not ready there. The call was not
     /// attempted, so this does not use the retry budget. Without another node, the call returns to `node` and waits
     /// there.
@@ -103,7 +130,7 @@ impl Router {
 
     /// Whether a call whose version cannot start on its node goes to `next`. It was not attempted, so this does not use
     /// the retry budget.
-    pub(super) fn decide_after_failed_start(
+    fn decide_after_failed_start(
         &self,
         next: NodeId,
         target: &CallTarget,
@@ -120,7 +147,7 @@ impl Router {
     }
 
     /// Decides whether a failed call goes to another node, and counts it. A retry is taken from the budget.
-    pub(super) fn decide_retry(
+    fn decide_retry(
         &self,
         error: &InvokeError,
         target: &CallTarget,

@@ -65,9 +65,12 @@ impl Router {
         let route = SessionAffinity { affinity, function: &target.function }.route(headers)?;
 
         let cap = function.cap_of(Some(version));
+        // A new version or secret ends the sessions on all other workers too.
+        let outdated = endpoints.find_outdated(target);
         let mut nodes = endpoints.list.iter().enumerate().filter_map(|(index, endpoint)| {
             let has_share = cap.is_none_or(|cap| endpoints.has_share(index, &target.function, cap));
-            has_share.then_some(&endpoint.node)
+            let is_current = outdated.iter().all(|outdated| outdated.worker != endpoint.node.id.0);
+            (has_share && is_current).then_some(&endpoint.node)
         });
         match route {
             SessionRoute::Process(route) => nodes.find(|node| node.id == route.node).cloned(),

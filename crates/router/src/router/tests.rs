@@ -19,6 +19,7 @@ use super::*;
 
 mod broken_nodes;
 mod failing_workers;
+mod lagging_workers;
 
 /// What a node does with calls.
 #[derive(Clone)]
