@@ -50,7 +50,7 @@ fn config(settings: RunSettings) -> Config {
 /// Builds a node's part of the asynchronous calls and of the workflows.
 pub(crate) fn build(
     settings: RunSettings,
-    consensus: &Consensus,
+    consensus: &Arc<Consensus>,
     stores: &Arc<GroupHost>,
     clock: &Arc<ClusterClock>,
 ) -> anyhow::Result<(Arc<CallQueue>, Arc<Workflows>)> {
