@@ -1,8 +1,7 @@
 //! The operations: the rules for each request. gRPC, REST and other frontends only translate.
 //!
 //! Reads use this node's own catalog and need no quorum, unless they ask for fresh data. Changes of the catalog all
-//! take the path in `change.rs`. Both are methods of [`Api`]; this module
-//! contains their requests and results.
+//! take the path in `change.rs`. Both are methods of [`Api`]; this module contains their requests and results.
 
 mod apps;
 mod artifact;

@@ -7,6 +7,7 @@ mod archive_cache; // indexes and content in memory
 mod archive_writer; // archives in a temporary file
 mod assets; // finds and serves the files of all functions
 mod compress; // Brotli and gzip
+pub mod credentials; // files that may hold secrets, in sites and in packages
 mod file_invoke; // files for calls that do not come through the gateway
 mod file_response; // encodings, conditions and ranges
 mod hashed_name; // names that a bundler has given (pure)

@@ -19,6 +19,8 @@ mod test_files; // files for tests
 mod tool; // other programs of this machine
 mod user_folders; // caches and settings in the home directory
 
+pub use onrush_assets::credentials::WARNING as CREDENTIALS_WARNING;
+
 pub use self::{
     derived_name::derive_name,
     dockerfile::{DOCKERFILES, find_dockerfile},

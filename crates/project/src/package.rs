@@ -3,7 +3,6 @@
 pub mod adapters; // what a package gets for the server of a framework
 pub mod assets; // which files of a folder are published, and their archive
 mod bytecode; // keeps Python's bytecode valid
-mod credentials; // files that may hold secrets
 mod entries; // what a directory contributes to its package
 mod file_stamp; // whether a file has changed
 pub mod framework_site; // the static files of a framework's build
@@ -76,8 +75,12 @@ pub fn read_zip(path: &Path, report: Report<'_>) -> Result<LocalArtifact, Projec
     check_size(path, metadata.len())?;
     let id = identify(open()?.take(metadata.len())).map_err(convert_error)?;
     let zip = LocalArtifact::with_content(id, ArtifactContent::File(path.to_owned()));
-    let remedy = "A zip is deployed as it is: remove them, and use `secrets`";
-    inspection::warn_of_credentials(&shown, &inspection::find_credentials_in_zip(&zip), remedy, report);
+    inspection::warn_of_credentials(
+        &shown,
+        &inspection::find_credentials_in_zip(&zip),
+        onrush_assets::credentials::ZIP_REMEDY,
+        report,
+    );
     Ok(zip)
 }
 

@@ -24,6 +24,7 @@ use onrush_api::{
 };
 use onrush_js_bundle::{BundleRules, is_script};
 use onrush_project::{
+    CREDENTIALS_WARNING,
     artifact::bundle_options,
     manifest::{AssetFolder, Manifest, is_wrangler_file},
 };
@@ -312,6 +313,10 @@ async fn deploy(
 }
 
 fn show_step(progress: &ProgressReporter, subject: impl std::fmt::Display, step: &str, detail: &str) {
+    // The packaging has shown this one, with the user's own paths and rules.
+    if step == WARNING_STEP && detail.contains(CREDENTIALS_WARNING) {
+        return;
+    }
     if step == WARNING_STEP {
         return progress.warn(format_args!("{subject}: {detail}"));
     }

@@ -16,13 +16,14 @@ use ignore::DirEntry;
 pub use onrush_assets::PackedSite;
 use onrush_assets::{
     ContentHash, IgnoreFile, IgnoreList, MAX_FILES, MAX_SITE_BYTES, NotFound, SiteOptions, SitePlan, SiteSource,
-    SourceFile, is_built_code,
+    SourceFile,
+    credentials::{self, CredentialPolicy},
+    is_built_code,
 };
 use onrush_types::{ArtifactRef, Code, decode_text};
 
 pub use self::build_output::IgnoredWebFiles;
 use self::{earlier_deploy::EarlierDeploy, ignore_files::SiteWalk};
-use super::credentials::{self, CredentialPolicy};
 use crate::{Note, ProjectError, Report, join_names, local_cache::LocalCache, manifest::AssetFolder};
 
 /// Lists further files that are left out, in the syntax of `.gitignore`.

@@ -6,8 +6,9 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
+use onrush_assets::credentials::{self, CredentialPolicy};
+
 use super::{
-    credentials::{self, CredentialPolicy},
     file_stamp::FileStamp,
     ignore_rules::{Exclusion, IgnoreRules, Inclusion, OuterRules},
     inspection::warn_of_credentials,

@@ -9,18 +9,12 @@ use ignore::{
     Match,
     gitignore::{Gitignore, Glob},
 };
+use onrush_assets::credentials::{self, CredentialPolicy, DEPENDENCIES};
 
-use super::{
-    BOOTSTRAP,
-    credentials::{self, CredentialPolicy},
-};
+use super::BOOTSTRAP;
 
 /// The history of version control is never packaged.
 const HISTORY: [&str; 4] = [".git", ".hg", ".jj", ".svn"];
-
-/// Folders with installed dependencies. Projects have them in `.gitignore`, because they can be installed again, but
-/// nodes do not install anything.
-pub(super) const DEPENDENCIES: [&str; 3] = ["node_modules", "site-packages", "vendor"];
 
 /// Why an entry is left out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

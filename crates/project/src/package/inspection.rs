@@ -7,10 +7,10 @@ use std::{
 };
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
+use onrush_assets::credentials::{self, DEPENDENCIES};
 use onrush_types::decode_text;
 use zip::ZipArchive;
 
-use super::{credentials, ignore_rules::DEPENDENCIES};
 use crate::{
     Note, Report,
     artifact::{ArtifactContent, LocalArtifact},
@@ -19,25 +19,13 @@ use crate::{
 /// Warns of packaged files that may hold credentials. Every one is named.
 pub(super) fn warn_of_credentials(subject: impl std::fmt::Display, names: &[String], remedy: &str, report: Report<'_>) {
     if !names.is_empty() {
-        report(Note::Warning(format!(
-            "{subject}: may have credentials, which every token that may deploy can download: {}. {remedy}",
-            names.join(", ")
-        )));
+        report(Note::Warning(format!("{subject}: {}: {}. {remedy}", credentials::WARNING, names.join(", "))));
     }
 }
 
 /// The files of a zip that may hold credentials. Nodes report a damaged zip.
 pub(super) fn find_credentials_in_zip(artifact: &LocalArtifact) -> Vec<String> {
-    let Some(mut zip) = artifact.open().ok().and_then(|bytes| ZipArchive::new(bytes).ok()) else { return Vec::new() };
-    let mut found = Vec::new();
-    for index in 0..zip.len() {
-        let Ok(file) = zip.by_index(index) else { continue };
-        let Ok(name) = file.name().map(|name| name.into_owned()) else { continue };
-        if !file.is_dir() && credentials::classify(Path::new(&name), || Ok(file)).is_some() {
-            found.push(name);
-        }
-    }
-    found
+    artifact.open().map(credentials::find_in_zip).unwrap_or_default()
 }
 
 /// Warns of credentials among the files of a bundle.

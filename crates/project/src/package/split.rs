@@ -3,9 +3,10 @@
 //! Installed dependencies are apart from the project's own files, and each large file is alone. The other files are
 //! cut into runs. The cuts depend on the hashes of names, and not on offsets, so a new file moves none of them.
 
+use onrush_assets::credentials::DEPENDENCIES;
 use onrush_types::{PartIndex, stable_hash};
 
-use super::{ignore_rules::DEPENDENCIES, package_zip::PackageFile};
+use super::package_zip::PackageFile;
 use crate::artifact::MIN_SPLIT_BYTES;
 
 /// Creating a file on a node takes about as long as inflating this many bytes.

@@ -43,6 +43,10 @@ impl Progress {
         Self { listener: self.listener.clone(), function: function.to_string() }
     }
 
+    pub(super) const fn has_listener(&self) -> bool {
+        self.listener.is_some()
+    }
+
     /// Whether the client that asked for the steps has gone.
     pub(in crate::operations) fn is_abandoned(&self) -> bool {
         self.listener.as_ref().is_some_and(mpsc::Sender::is_closed)

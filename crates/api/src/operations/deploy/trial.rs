@@ -5,9 +5,13 @@
 
 use std::{
     collections::VecDeque,
+    fs::File,
+    io::BufReader,
+    path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
 };
 
+use onrush_assets::credentials;
 use onrush_catalog::{ClusterStatus, NodeStatus, open_further_artifacts};
 use onrush_runtime::{Artifact, GuestLog};
 use onrush_sql::Database;
@@ -15,7 +19,7 @@ use onrush_trust::open_function_secrets;
 use onrush_types::{
     Code, CodedError, FunctionName, FunctionSpec, InvocationId, Label, LogStream, RuntimeKind, VersionNumber,
 };
-use tokio::time::timeout;
+use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{DeployRequest, Progress, WARNING_STEP};
 use crate::{Api, ApiError, operations::acquire_permit};
@@ -109,6 +113,9 @@ impl Api {
             Ok::<_, ApiError>(path)
         };
         let path = timeout(self.config.prepare_timeout, download).await.map_err(|_| self.took_too_long())??;
+        if deploy.spec.runtime == RuntimeKind::Process && progress.has_listener() {
+            warn_of_credentials(path.clone(), progress).await;
+        }
         // A program is checked while it is unpacked.
         let is_wasm = deploy.spec.runtime == RuntimeKind::Wasm;
         let world = if is_wasm { runtime.inspect(path).await?.world } else { String::new() };
@@ -221,6 +228,16 @@ impl Api {
             Err(error) => Some(error),
         };
         Ok(log.to_report(failure.map(|error| CodedError::new(error.code(), error.to_string()))))
+    }
+}
+
+/// The command line has this warning before the upload. Other clients get it from the node.
+async fn warn_of_credentials(package: PathBuf, progress: &Progress) {
+    let find = move || File::open(package).map(BufReader::new).map(credentials::find_in_zip).unwrap_or_default();
+    let names = spawn_blocking(find).await.unwrap_or_default();
+    if !names.is_empty() {
+        let why = format!("the package {}: {}. {}", credentials::WARNING, names.join(", "), credentials::ZIP_REMEDY);
+        progress.report(WARNING_STEP, why);
     }
 }
 

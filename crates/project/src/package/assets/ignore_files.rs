@@ -9,10 +9,9 @@ use std::{
 };
 
 use ignore::{DirEntry, WalkBuilder};
-use onrush_assets::{IgnoreFile, IgnoreList, is_code};
+use onrush_assets::{IgnoreFile, IgnoreList, credentials::DEPENDENCIES, is_code};
 
 use super::{IGNORE_FILE, MANIFESTS, is_published, read_rule_file};
-use crate::package::ignore_rules::DEPENDENCIES;
 
 /// Hidden folders that no page loads from.
 const TOOL_FOLDERS: [&str; 3] = [".git", ".vite", ".wrangler"];

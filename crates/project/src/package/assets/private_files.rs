@@ -7,10 +7,10 @@ use std::{
 };
 
 use flate2::read::MultiGzDecoder;
-use onrush_assets::{MAX_SITE_BYTES, SourceFile};
+use onrush_assets::{MAX_SITE_BYTES, SourceFile, credentials};
 use zip::ZipArchive;
 
-use crate::package::{ZIP_MAGIC, credentials};
+use crate::package::ZIP_MAGIC;
 
 const CREDENTIALS: &str = "may have credentials";
 const BACKUP: &str = "a backup";

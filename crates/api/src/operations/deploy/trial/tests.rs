@@ -1,5 +1,3 @@
-use std::path::PathBuf;
-
 use async_trait::async_trait;
 use onrush_catalog::{CatalogStore as _, Command};
 use onrush_runtime::{CommandIo, CommandResult, Inspection, PrepareError, Prepared, Runtime};
@@ -108,4 +106,18 @@ fn a_script_with_a_syntax_error_gets_the_remedy_for_typescript() {
     let spec = FunctionSpec::new(RuntimeKind::Js, ArtifactRef { digest: Digest([1; 32]), size: 1 });
     let refusal = explain(&spec, &CodedError::new(Code::BadRequest, "SyntaxError: expecting ','"), "", &[]);
     assert!(refusal.message.contains("TypeScript"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_package_with_credentials_has_a_warning() {
+    let package = tempfile::NamedTempFile::new().unwrap();
+    let mut zip = zip::ZipWriter::new(package.as_file());
+    for name in ["bootstrap", ".env"] {
+        zip.start_file(name, zip::write::SimpleFileOptions::default()).unwrap();
+    }
+    zip.finish().unwrap();
+
+    let (sender, mut steps) = mpsc::channel(1);
+    warn_of_credentials(package.path().to_owned(), &Progress::new(sender)).await;
+    assert!(steps.try_recv().unwrap().detail.contains("download: .env. "));
 }

@@ -2,14 +2,22 @@
 
 use std::{
     fs::File,
-    io::{self, Read},
+    io::{self, Read, Seek},
     path::Path,
 };
 
 use onrush_types::{decode_text, trim_token};
 use serde_json::Value;
+use zip::ZipArchive;
 
-use super::ignore_rules::DEPENDENCIES;
+/// Folders with installed dependencies.
+pub const DEPENDENCIES: [&str; 3] = ["node_modules", "site-packages", "vendor"];
+
+/// What a warning says of code with such files, before their names.
+pub const WARNING: &str = "may have credentials, which every token that may deploy can download";
+
+/// The remedy for a zip.
+pub const ZIP_REMEDY: &str = "A zip is deployed as it is: remove them, and use `secrets`";
 
 /// How much of a file is searched. A key may follow a chain of certificates.
 const HEAD_BYTES: u64 = 64 << 10;
@@ -75,7 +83,7 @@ const PEM_START: &str = "-----BEGIN ";
 
 /// What happens to a file that may hold credentials, unless `.onrushignore` names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CredentialPolicy {
+pub enum CredentialPolicy {
     /// It belongs to the developer's tools.
     LeaveOut,
     /// The program may need it, so it is packaged with a warning. It is refused as a static file.
@@ -83,7 +91,7 @@ pub(super) enum CredentialPolicy {
 }
 
 /// Judges a file by its path in the package.
-pub(super) fn classify_name(name: &Path) -> Option<CredentialPolicy> {
+pub fn classify_name(name: &Path) -> Option<CredentialPolicy> {
     let path = format!("/{}", name.to_string_lossy().to_lowercase());
     let (folders, file) = path.trim_end_matches('~').rsplit_once('/')?;
     // A virtual environment may be called `.env`.
@@ -103,7 +111,7 @@ pub(super) fn classify_name(name: &Path) -> Option<CredentialPolicy> {
 }
 
 /// Judges a file by its path in the package and by its content. An unreadable file is judged by its name.
-pub(super) fn classify<R: Read>(name: &Path, open: impl FnOnce() -> io::Result<R>) -> Option<CredentialPolicy> {
+fn classify<R: Read>(name: &Path, open: impl FnOnce() -> io::Result<R>) -> Option<CredentialPolicy> {
     let by_name = classify_name(name);
     let extension = name.extension().unwrap_or_default().to_ascii_lowercase();
     // The sources of libraries have keys as examples.
@@ -154,8 +162,22 @@ fn is_translation(name: &Path, text: &str) -> bool {
 }
 
 /// Judges the file at `path`, whose path in the package is `name`.
-pub(super) fn classify_file(name: &Path, path: &Path) -> Option<CredentialPolicy> {
+pub fn classify_file(name: &Path, path: &Path) -> Option<CredentialPolicy> {
     classify(name, || File::open(path))
+}
+
+/// The files of a zip that may hold credentials. Empty if it is not a zip.
+pub fn find_in_zip(bytes: impl Read + Seek) -> Vec<String> {
+    let Ok(mut zip) = ZipArchive::new(bytes) else { return Vec::new() };
+    let mut found = Vec::new();
+    for index in 0..zip.len() {
+        let Ok(file) = zip.by_index(index) else { continue };
+        let Ok(name) = file.name().map(|name| name.into_owned()) else { continue };
+        if !file.is_dir() && classify(Path::new(&name), || Ok(file)).is_some() {
+            found.push(name);
+        }
+    }
+    found
 }
 
 fn is_installed(name: &Path) -> bool {
@@ -184,7 +206,8 @@ fn has_suspicious_name(file: &str) -> bool {
     }
 }
 
-pub(super) fn classify_text(text: &str) -> Option<CredentialPolicy> {
+/// Judges a file by its content.
+pub fn classify_text(text: &str) -> Option<CredentialPolicy> {
     // Most texts have none of these, which this search finds out many times faster than the ones below.
     let mut starts =
         CLUSTER_TOKEN_PREFIXES.into_iter().chain(SERVICE_TOKENS.map(|(prefix, _)| prefix)).chain([PEM_START]);
