@@ -193,7 +193,7 @@ impl Api {
         if self.parts.authority.is_some() { "https" } else { "http" }
     }
 
-    /// Ends the watches of the node's health; call it when the listener starts to close.
+    /// Ends the streams that watch the node's health or follow a log; call it when the listener starts to close.
     pub fn end_watches(&self) {
         self.stopping.cancel();
     }

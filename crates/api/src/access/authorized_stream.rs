@@ -50,6 +50,24 @@ impl Api {
         stream_until(lines, self.permission_lost(StreamedOperation { namespace: namespace.cloned(), operation }))
     }
 
+    /// The same for lines of a log. They also end when the node stops, which a reader that follows them would hold up.
+    pub(crate) fn stream_log<S>(
+        &self,
+        lines: S,
+        namespace: Option<&Label>,
+        operation: Operation,
+    ) -> impl Stream<Item = Result<S::Item, ApiError>> + Send + use<S>
+    where
+        S: Stream<Item: Send> + Send,
+    {
+        let lost = self.permission_lost(StreamedOperation { namespace: namespace.cloned(), operation });
+        let stopping = self.stopping.clone();
+        stream_until(lines, async move {
+            let stopped = || ApiError::new(Code::Unavailable, "this node is stopping");
+            stopping.run_until_cancelled(lost).await.unwrap_or_else(stopped)
+        })
+    }
+
     /// Passes items on while the caller's token is valid, whatever it allows.
     pub(crate) fn stream_while_known<S>(
         &self,

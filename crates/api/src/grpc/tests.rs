@@ -152,6 +152,21 @@ async fn an_unreachable_node_is_one_line_of_the_log() {
 }
 
 #[tokio::test]
+async fn a_followed_log_ends_with_an_error_when_the_node_stops() {
+    let bench = bench();
+    let mut functions = FunctionsClient::new(connect(&bench).await);
+    let digest = upload(&mut functions, b"component").await;
+    deploy(&mut functions, digest).await.unwrap();
+    let request = LogsRequest { name: "hello".to_owned(), follow: true, ..LogsRequest::default() };
+    let mut lines = functions.logs(request).await.unwrap().into_inner();
+    for _ in 0..2 {
+        lines.message().await.unwrap().unwrap();
+    }
+    bench.api.end_watches();
+    assert_eq!(status_code(&lines.message().await.unwrap_err()), Code::Unavailable);
+}
+
+#[tokio::test]
 async fn routes_are_set_listed_and_removed() {
     let bench = bench();
     let channel = connect(&bench).await;

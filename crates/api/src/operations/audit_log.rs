@@ -21,6 +21,6 @@ impl Api {
             let _held = &permit;
             line
         });
-        Ok(self.stream_while_allowed(lines, None, Operation::ReadAuditLog))
+        Ok(self.stream_log(lines, None, Operation::ReadAuditLog))
     }
 }

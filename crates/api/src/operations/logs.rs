@@ -35,7 +35,7 @@ impl Api {
             let _held = &permit;
             std::future::ready(!line.as_ref().is_ok_and(|line| former_versions.contains(&line.version)))
         });
-        Ok(self.stream_while_allowed(lines, Some(&namespace), Operation::ReadLogs))
+        Ok(self.stream_log(lines, Some(&namespace), Operation::ReadLogs))
     }
 
     /// Existing log lines of one call from all nodes, at most `tail` per node. Without a permission check.
