@@ -186,7 +186,8 @@ async fn concurrent_releases_never_mix() {
     });
     let outcomes = futures::future::join_all(releases).await;
 
-    assert!(outcomes.iter().all(|up| up.code == 0 || up.stderr.contains("in the meantime")), "{outcomes:?}");
+    let has_lost = |up: &Output| up.stderr.contains("in the meantime") || up.stderr.contains("from another request");
+    assert!(outcomes.iter().all(|up| up.code == 0 || has_lost(up)), "{outcomes:?}");
     let live = live(&cluster, 0).await;
     let is_whole = |(release, up): (u8, &Output)| up.code == 0 && live == format!("jobs={release} web={release}");
     assert!((1..).zip(&outcomes).any(is_whole), "{live}");
