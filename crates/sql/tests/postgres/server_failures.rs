@@ -95,7 +95,7 @@ async fn a_url_leads_to_the_same_session_as_in_psql() {
 
     // What only other clients accept.
     for (parameters, search_path) in [
-        ("schema=public&pgbouncer=true&supa=base-pooler.x", "public"),
+        ("schema=public&pgbouncer=true&supa=base-pooler.x", "\"public\""),
         ("schema=My%22shop", "\"My\"\"shop\""),
         ("options=-c+search_path%3Dshop", "shop"),
     ] {
