@@ -155,16 +155,18 @@ async fn a_leader_hands_over_only_to_a_better_one_that_reaches_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_with_a_slow_disk_hands_over_unless_all_disks_are_slow() {
-    for (slow_disks, stays) in [(1, false), (3, true)] {
+async fn a_leader_with_a_slow_disk_hands_over_only_to_a_voter_with_a_fast_one() {
+    for (follower_delay_ms, stays) in [(0, false), (130, true)] {
         let voters = Voters::start().await;
         // Each write waits twice.
-        voters.disk_delays[..slow_disks].iter().for_each(|delay| *delay.lock() = Duration::from_millis(300));
-        for request in 1..=20 {
-            voters.nodes[1].add(request, 1).await;
+        for (delay, ms) in voters.disk_delays.iter().zip([300, follower_delay_ms, follower_delay_ms]) {
+            *delay.lock() = Duration::from_millis(ms);
+        }
+        for request in 1..=3 {
+            voters.nodes[0].add(request, 1).await;
         }
         sleep(SETTLING_TIME).await;
-        assert_eq!(voters.nodes[1].group.leader() == Some(NodeId(1)), stays, "{slow_disks} slow disks");
+        assert_eq!(voters.nodes[1].group.leader() == Some(NodeId(1)), stays, "followers wait {follower_delay_ms} ms");
         assert!(voters.nodes[0].group.report().slow_write_ms.is_some());
     }
 }
