@@ -27,7 +27,7 @@ fn problems_of_all_kinds_and_sources_are_reported_together() {
         "node.toml:6: [tune.stores] timeout: must be below 10s",
         "node.toml:7: [tune.stores] queue: invalid type",
         "node.toml:9: [tune.api] max_json: unknown key `max_json`; did you mean `max-json`?",
-        "node.toml:10: [tune.api] max-call-body: invalid value: string \"1 page\", expected a size",
+        "node.toml:10: [tune.api] max-call-body: invalid value: string \"1 page\", expected a byte size",
         "node.toml: [tune.objects] collect-after: ",
         "ONRUSH_ROLES: ",
         "ONRUSH_VOTERS: ",
