@@ -161,7 +161,7 @@ pub async fn compress_response(compression: Compression, response: Response<Body
         CompressionLevel::Default => tower_http::CompressionLevel::Default,
         CompressionLevel::Best => tower_http::CompressionLevel::Best,
     };
-    let predicate = SizeAbove::new(compression.min_size).and(has_compressible_type).and(allows_transform);
+    let predicate = SizeAbove::new(compression.min_size.into()).and(has_compressible_type).and(allows_transform);
     let service = CompressionService::new(inner).quality(level).compress_when(predicate);
     let mut accepted = Request::new(());
     accepted.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(compression.coding.name()));

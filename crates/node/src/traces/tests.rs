@@ -66,8 +66,8 @@ impl TestExporter {
         let config = TraceConfig { collector: Some(url.try_into().unwrap()), ..TraceConfig::default() };
         let mut exporter = TraceExporter::new(&config, &"n1".parse().unwrap()).unwrap();
         let [sent, dropped] = [(); 2].map(|()| Arc::new(AtomicU64::new(0)));
-        Arc::get_mut(&mut exporter).unwrap().sent = Counter::from_arc(Arc::clone(&sent));
-        Arc::get_mut(&mut exporter).unwrap().dropped = Counter::from_arc(Arc::clone(&dropped));
+        Arc::get_mut(&mut exporter).unwrap().sent = Counter::from_arc(sent.clone());
+        Arc::get_mut(&mut exporter).unwrap().dropped = Counter::from_arc(dropped.clone());
         Self { exporter, collector, sent, dropped }
     }
 
