@@ -30,21 +30,20 @@ impl CodeSeal {
     pub fn seal(&self, name: &str, digest: Digest) -> Option<EncryptedValue> {
         let keys = self.0.keys()?;
         let key = keys.current();
-        let mut bytes = vec![0; NONCE_LENGTH];
-        provider().secure_random.fill(&mut bytes).ok()?;
+        let mut nonce = XNonce::default();
+        provider().secure_random.fill(&mut nonce).ok()?;
         let message = Payload { msg: &[], aad: &authenticated_data(name, digest, key.id()) };
-        let tag = derive_cipher(key).encrypt(XNonce::from_slice(&bytes), message).ok()?;
-        bytes.extend(tag);
-        Some(EncryptedValue { key: key.id(), bytes: bytes.into() })
+        let tag = derive_cipher(key).encrypt(&nonce, message).ok()?;
+        Some(EncryptedValue { key: key.id(), bytes: [&nonce[..], &tag].concat().into() })
     }
 
     /// Whether a node of this cluster made the proof for exactly this code.
     pub fn verify(&self, proof: &EncryptedValue, name: &str, digest: Digest) -> bool {
         let Some(keys) = self.0.keys() else { return false };
         let Some(key) = keys.get(proof.key) else { return false };
-        let Some((nonce, tag)) = proof.bytes.split_at_checked(NONCE_LENGTH) else { return false };
+        let Some((nonce, tag)) = proof.bytes.split_first_chunk::<NONCE_LENGTH>() else { return false };
         let message = Payload { msg: tag, aad: &authenticated_data(name, digest, proof.key) };
-        derive_cipher(key).decrypt(XNonce::from_slice(nonce), message).is_ok_and(|text| text.is_empty())
+        derive_cipher(key).decrypt(nonce.into(), message).is_ok_and(|text| text.is_empty())
     }
 }
 

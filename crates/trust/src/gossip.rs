@@ -103,17 +103,17 @@ impl SealedSocket {
         let mut sealed = [&self.sender[..], &count.to_le_bytes()].concat();
         let message = [&now_ms.to_le_bytes(), payload].concat();
         let message = Payload { msg: &message, aad: PURPOSE };
-        let text = cipher((self.keys)()?.current()).encrypt(XNonce::from_slice(&sealed), message).ok()?;
+        let text = cipher((self.keys)()?.current()).encrypt(&XNonce::try_from(&sealed[..]).ok()?, message).ok()?;
         sealed.extend(text);
         Some(sealed)
     }
 
     /// Decrypts a datagram. None if it is not from a member, or was received before.
     pub(crate) fn open(&self, datagram: &[u8], now_ms: u64) -> Option<Vec<u8>> {
-        let (nonce, text) = datagram.split_at_checked(NONCE_LENGTH)?;
+        let (nonce, text) = datagram.split_first_chunk::<NONCE_LENGTH>()?;
         let decrypt = |key| {
             let message = Payload { msg: text, aad: PURPOSE };
-            cipher(key).decrypt(XNonce::from_slice(nonce), message).ok()
+            cipher(key).decrypt(nonce.into(), message).ok()
         };
         // During a key rotation some nodes encrypt with the new key already and others still with the old one.
         let mut opened = (self.keys)()?.all().find_map(decrypt)?;

@@ -92,13 +92,12 @@ impl Vault {
         let keys = self.keys().ok_or(VaultError::NoKeys)?;
         let key = key.unwrap_or_else(|| keys.current().id());
         let secret = keys.get(key).ok_or(VaultError::NoKey(key))?;
-        let mut bytes = vec![0; NONCE_LENGTH];
+        let mut nonce = XNonce::default();
         let failed = || VaultError::EncryptionFailed(name.clone());
-        provider().secure_random.fill(&mut bytes).map_err(|_| failed())?;
+        provider().secure_random.fill(&mut nonce).map_err(|_| failed())?;
         let message = Payload { msg: value.expose().as_bytes(), aad: &authenticated_data(name, key) };
-        let text = derive_cipher(secret).encrypt(XNonce::from_slice(&bytes), message).map_err(|_| failed())?;
-        bytes.extend(text);
-        Ok(EncryptedValue { key, bytes: bytes.into() })
+        let text = derive_cipher(secret).encrypt(&nonce, message).map_err(|_| failed())?;
+        Ok(EncryptedValue { key, bytes: [&nonce[..], &text].concat().into() })
     }
 
     /// Decrypts a value that was encrypted for this name.
@@ -108,9 +107,9 @@ impl Vault {
     pub fn open(&self, name: &SecretName, sealed: &EncryptedValue) -> Result<SecretValue, VaultError> {
         let keys = self.keys().ok_or(VaultError::NoKeys)?;
         let secret = keys.get(sealed.key).ok_or(VaultError::NoKey(sealed.key))?;
-        let opened = sealed.bytes.split_at_checked(NONCE_LENGTH).and_then(|(nonce, text)| {
+        let opened = sealed.bytes.split_first_chunk::<NONCE_LENGTH>().and_then(|(nonce, text)| {
             let message = Payload { msg: text, aad: &authenticated_data(name, sealed.key) };
-            let text = derive_cipher(secret).decrypt(XNonce::from_slice(nonce), message).ok()?;
+            let text = derive_cipher(secret).decrypt(nonce.into(), message).ok()?;
             SecretValue::new(std::str::from_utf8(&text).ok()?).ok()
         });
         opened.ok_or_else(|| VaultError::Damaged(name.clone()))
