@@ -73,7 +73,7 @@ impl VerificationKeys {
             AlgorithmFamily::Hmac if bytes.len() < MIN_SECRET_BYTES => {
                 return Err(KeysError(format!("the secret must have at least {MIN_SECRET_BYTES} bytes")));
             }
-            AlgorithmFamily::Hmac => Ok(DecodingKey::from_secret(bytes)),
+            AlgorithmFamily::Hmac => DecodingKey::from_secret(bytes),
             AlgorithmFamily::Rsa => DecodingKey::from_rsa_pem(bytes),
             AlgorithmFamily::Ec => DecodingKey::from_ec_pem(bytes),
             AlgorithmFamily::Ed => DecodingKey::from_ed_pem(bytes),

@@ -117,6 +117,7 @@ fn describe(kind: &ErrorKind) -> String {
         ErrorKind::InvalidAudience => "the token is for another audience (aud)".to_owned(),
         ErrorKind::MissingRequiredClaim(claim) => format!("the token lacks the claim {claim}"),
         ErrorKind::InvalidClaimFormat(claim) => format!("the token's claim {claim} has an invalid format"),
+        ErrorKind::InvalidToken => "the token's header requires an unknown extension (crit or b64)".to_owned(),
         ErrorKind::InvalidAlgorithm => "the token was signed with another algorithm".to_owned(),
         _ => "the token's signature is not valid".to_owned(),
     }

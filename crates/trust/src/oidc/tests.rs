@@ -130,7 +130,8 @@ async fn a_user_has_the_permissions_of_its_claims_and_a_refusal_names_the_wrong_
         assert!(refused.code == code && refused.why.contains(why), "{field}: {refused}");
     }
     // The public key as the secret of an HMAC, another key with a known id, and no signature.
-    let public_key = EncodingKey::from_secret(include_bytes!("../../../filters/src/filter/auth/keys/ec.pub.pem"));
+    let public_key =
+        EncodingKey::from_secret(include_bytes!("../../../filters/src/filter/auth/keys/ec.pub.pem")).unwrap();
     let header = Header { kid: Some("first".to_owned()), ..Header::new(Algorithm::HS256) };
     let confused = onrush_jwt::testing::sign(&header, &valid, &public_key).unwrap();
     for forged in [confused, SigningKey::rsa("first").sign(&valid), "eyJhbGciOiJub25lIn0.e30.".to_owned()] {

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use onrush_jwt::{AcceptedAlgorithms, ClaimRequirements, SigningAlgorithm, TokenVerifier, VerificationKeys};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Value, json};
 
 use crate::{
@@ -41,11 +41,20 @@ pub(crate) struct JwtVerifier {
 
 #[derive(Deserialize)]
 struct TokenClaims {
+    #[serde(default, deserialize_with = "read_subject")]
     sub: Option<String>,
     iss: Option<Value>,
     /// The verifier requires a number, and has the better message for anything else.
     #[serde(default)]
     exp: Value,
+}
+
+/// RFC 7519 asks for a string, but many issuers send the number of a user.
+fn read_subject<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    match Value::deserialize(deserializer)? {
+        Value::Number(number) => Ok(Some(number.to_string())),
+        other => serde_json::from_value(other).map_err(D::Error::custom),
+    }
 }
 
 impl JwtVerifier {

@@ -73,7 +73,7 @@ fn a_tokens_issuer_audience_and_time_are_checked() {
     let jwt =
         json!({ "algorithm": "HS256", "key": SECRET, "issuer": "id", "audience": ["shop", "till"], "leeway": "5s" });
     let auth = auth(&json!({ "jwt": jwt })).unwrap();
-    let key = EncodingKey::from_secret(SECRET.as_bytes());
+    let key = EncodingKey::from_secret(SECRET.as_bytes()).unwrap();
     let good = json!({ "sub": "ann", "iss": "id", "aud": "shop", "exp": now() + 60 });
     let with = |field: &str, value: serde_json::Value| {
         let mut claims = good.clone();
@@ -83,6 +83,7 @@ fn a_tokens_issuer_audience_and_time_are_checked() {
     let ann = auth.authenticate(&with("nbf", json!(now()))).unwrap();
     assert_eq!(auth.authenticate(&with("exp", json!(now() + 9))).unwrap(), ann, "the subject identifies the caller");
     assert_ne!(auth.authenticate(&with("sub", json!("bob"))).unwrap(), ann);
+    assert_ne!(auth.authenticate(&with("sub", json!(42))).unwrap(), ann, "many issuers send a number");
     assert!(auth.authenticate(&with("exp", json!(now() - 2))).is_ok(), "within the leeway");
     for (field, value, expected) in [
         ("exp", json!(now() - 60), "expired"),
@@ -103,7 +104,7 @@ fn the_algorithm_in_the_tokens_header_is_not_trusted() {
     let jwt = json!({ "algorithm": "HS256", "key": SECRET });
     let auth = auth(&json!({ "jwt": jwt })).unwrap();
     let claims = json!({ "exp": now() + 60 });
-    let key = EncodingKey::from_secret(SECRET.as_bytes());
+    let key = EncodingKey::from_secret(SECRET.as_bytes()).unwrap();
     let valid = token(Algorithm::HS256, &key, &claims);
     assert!(auth.authenticate(&headers(&[("authorization", &valid)])).is_ok());
     let other = token(Algorithm::HS512, &key, &claims);
@@ -112,9 +113,19 @@ fn the_algorithm_in_the_tokens_header_is_not_trusted() {
     let payload = valid.split('.').nth(1).unwrap();
     let none = format!("Bearer eyJhbGciOiJub25lIn0.{payload}.");
     refusal(&auth, &headers(&[("authorization", &none)]));
-    let forged = token(Algorithm::HS256, &EncodingKey::from_secret(b"another secret of another issuer"), &claims);
+    let forged =
+        token(Algorithm::HS256, &EncodingKey::from_secret(b"another secret of another issuer").unwrap(), &claims);
     assert!(refusal(&auth, &headers(&[("authorization", &forged)])).contains("signature"));
     refusal(&auth, &headers(&[("authorization", &valid), ("authorization", &valid)]));
+}
+
+#[test]
+fn a_token_that_requires_an_unknown_extension_is_refused() {
+    let auth = auth(&json!({ "jwt": { "algorithm": "HS256", "key": SECRET } })).unwrap();
+    let header = Header { crit: Some(vec!["bound-to".to_owned()]), ..Header::new(Algorithm::HS256) };
+    let key = EncodingKey::from_secret(SECRET.as_bytes()).unwrap();
+    let token = onrush_jwt::testing::sign(&header, &json!({ "exp": now() + 60 }), &key).unwrap();
+    assert!(refusal(&auth, &headers(&[("authorization", &format!("Bearer {token}"))])).contains("crit"));
 }
 
 #[test]
@@ -122,7 +133,7 @@ fn invalid_credentials_do_not_reach_the_function() {
     let jwt = json!({ "algorithm": "HS256", "key": SECRET });
     let auth = auth(&json!({ "keys": [hash("k")], "jwt": jwt })).unwrap();
     let claims = json!({ "sub": "ann", "exp": now() + 60 });
-    let signed = |secret: &[u8]| token(Algorithm::HS256, &EncodingKey::from_secret(secret), &claims);
+    let signed = |secret: &[u8]| token(Algorithm::HS256, &EncodingKey::from_secret(secret).unwrap(), &claims);
     let good = signed(SECRET.as_bytes());
     let forged = signed(b"another secret of another issuer");
     for (key, token, forwarded) in [
@@ -165,7 +176,7 @@ fn settings_without_protection_are_refused() {
 fn a_key_of_a_jwk_set_is_found_by_its_id() {
     let secret = |byte: u8| vec![byte; 32];
     let jwk = |id: &str, byte: u8| {
-        let mut jwk = onrush_jwt::testing::public_jwk(&EncodingKey::from_secret(&secret(byte))).unwrap();
+        let mut jwk = onrush_jwt::testing::public_jwk(&EncodingKey::from_secret(&secret(byte)).unwrap()).unwrap();
         jwk["kid"] = id.into();
         jwk
     };
@@ -175,7 +186,8 @@ fn a_key_of_a_jwk_set_is_found_by_its_id() {
         let claims = json!({ "exp": now() + 60 });
         let signed = |kid: Option<&str>, byte| {
             let header = Header { kid: kid.map(str::to_owned), ..Header::new(Algorithm::HS256) };
-            let token = onrush_jwt::testing::sign(&header, &claims, &EncodingKey::from_secret(&secret(byte))).unwrap();
+            let token =
+                onrush_jwt::testing::sign(&header, &claims, &EncodingKey::from_secret(&secret(byte)).unwrap()).unwrap();
             headers(&[("authorization", &format!("Bearer {token}"))])
         };
         assert!(auth.authenticate(&signed(Some("new"), 2)).is_ok());
@@ -206,7 +218,7 @@ fn public_keys_verify_signatures_of_their_private_keys() {
         let forged = format!("{start}.{flipped}{}", &signature[1..]);
         assert!(refusal(&auth, &headers(&[("authorization", &forged)])).contains("signature"), "{name}");
         // Algorithm confusion: an HMAC with the public key as its secret.
-        let confused = token(Algorithm::HS256, &EncodingKey::from_secret(public.as_bytes()), &claims);
+        let confused = token(Algorithm::HS256, &EncodingKey::from_secret(public.as_bytes()).unwrap(), &claims);
         assert!(refusal(&auth, &headers(&[("authorization", &confused)])).contains("another algorithm"), "{name}");
     }
 }
@@ -216,7 +228,7 @@ fn a_caller_is_its_subject_and_issuer_until_its_token_expires() {
     let auth = auth(&json!({ "jwt": { "algorithm": "HS256", "key": SECRET } })).unwrap();
     let identify = |issuer: &str, subject: &str, expires: u64| {
         let claims = json!({ "iss": issuer, "sub": subject, "exp": expires });
-        let token = token(Algorithm::HS256, &EncodingKey::from_secret(SECRET.as_bytes()), &claims);
+        let token = token(Algorithm::HS256, &EncodingKey::from_secret(SECRET.as_bytes()).unwrap(), &claims);
         auth.identify(&headers(&[("authorization", &token)])).unwrap()
     };
     let ann = identify("id", "ann", now() + 60);
