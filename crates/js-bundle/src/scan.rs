@@ -5,6 +5,7 @@ mod declarations; // `import` and `export`
 mod define; // constants of the project
 mod features; // what a module expects of its runtime
 mod intl; // locales, and members of `Intl`
+mod static_names; // the names of properties as text
 mod visitor; // `require`, `import()` and namespaces
 
 use std::collections::BTreeSet;

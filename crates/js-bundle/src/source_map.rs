@@ -41,7 +41,7 @@ pub(crate) fn find_lines(
     let source_root = Path::new(map.get_source_root().unwrap_or_default());
     let way_to_map = relative(directory_of(path), directory_of(&map_path));
     let map_directory = directory_of(Path::new(file.name)).join(way_to_map);
-    let name = |source| name_source(&source_root.join(source), &map_directory, root);
+    let name = |source: Option<&str>| name_source(&source_root.join(source.unwrap_or_default()), &map_directory, root);
     Some(LineMap::new(&map, file.text, map.get_sources().map(name).collect()))
 }
 

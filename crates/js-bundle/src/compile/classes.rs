@@ -26,6 +26,7 @@ const DECORATED_KEY: &str = "the computed name of a decorated field must be a co
 /// Runs before the transformer.
 pub(super) struct ClassPreparer<'a, 's> {
     pub(super) allocator: &'a Allocator,
+    pub(super) builder: AstBuilder<'a>,
     pub(super) scoping: &'s mut Scoping,
     pub(super) fields: FieldSemantics,
     /// Whether a symbol has another name in `scoping` than in the syntax tree.
@@ -120,13 +121,13 @@ impl<'a> ClassPreparer<'a, '_> {
             return;
         }
 
-        let builder = AstBuilder::new(self.allocator);
-        let key = PropertyKey::new_static_identifier(SPAN, HOISTING_FIELD, &builder);
-        let value = Some(Expression::new_null_literal(SPAN, &builder));
+        let builder = &self.builder;
+        let key = PropertyKey::new_static_identifier(SPAN, HOISTING_FIELD, builder);
+        let value = Some(Expression::new_null_literal(SPAN, builder));
         let kind = PropertyDefinitionType::PropertyDefinition;
         #[rustfmt::skip]
         let field = ClassElement::new_property_definition(
-            SPAN, kind, [], key, None, value, false, false, false, false, false, false, false, None, &builder,
+            SPAN, kind, [], key, None, value, false, false, false, false, false, false, None, builder,
         );
         class.body.body.push(field);
     }
@@ -161,6 +162,7 @@ impl<'a> Visit<'a> for UsedNames<'a> {
 /// Runs after the transformer: removes [`HOISTING_FIELD`], and decorates instance members before static ones.
 pub(super) struct ClassFinisher<'a> {
     pub(super) allocator: &'a Allocator,
+    pub(super) builder: AstBuilder<'a>,
 }
 
 impl<'a> VisitMut<'a> for ClassFinisher<'a> {
@@ -171,10 +173,9 @@ impl<'a> VisitMut<'a> for ClassFinisher<'a> {
             && field.span == SPAN
             && let Some(key) = field.key.as_expression()
         {
-            let builder = AstBuilder::new(self.allocator);
             let key = key.clone_in_with_semantic_ids(self.allocator);
-            let statement = Statement::new_expression_statement(SPAN, key, &builder);
-            *element = ClassElement::new_static_block(SPAN, [statement], &builder);
+            let statement = Statement::new_expression_statement(SPAN, key, &self.builder);
+            *element = ClassElement::new_static_block(SPAN, [statement], &self.builder);
         }
     }
 

@@ -22,8 +22,9 @@ pub(super) fn parse<'a>(allocator: &'a Allocator, script: Script<'a>) -> Result<
     let is_declared_module = script.is_declared_module();
     let mut parsed =
         parse_as(if is_declared_module { language.with_module(true) } else { language.with_unambiguous(true) });
-    if parsed.diagnostics.has_errors() && !parsed.program.source_type.is_module() {
-        // CommonJS may `return` at its top level.
+    // CommonJS may `return` at its top level.
+    let is_invalid_script = parsed.diagnostics.has_errors() && !parsed.program.source_type.is_module();
+    if is_invalid_script || (!is_declared_module && imports_only_by_require(&parsed.program)) {
         let second = parse_as(language.with_commonjs(true));
         if !second.diagnostics.has_errors() {
             parsed = second;
@@ -37,6 +38,12 @@ pub(super) fn parse<'a>(allocator: &'a Allocator, script: Script<'a>) -> Result<
         program.source_type = language.with_commonjs(true);
     }
     Ok(program)
+}
+
+/// oxc takes `import a = require("a")` for the syntax of a module, but other bundlers do not.
+fn imports_only_by_require(program: &Program<'_>) -> bool {
+    program.body.iter().any(|statement| matches!(statement, Statement::TSImportEqualsDeclaration(_)))
+        && !program.body.iter().any(Statement::is_module_declaration)
 }
 
 /// A stack overflow would abort the process. Only runs without any closing bracket count, because this does not know

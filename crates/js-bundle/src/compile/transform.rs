@@ -36,7 +36,9 @@ pub(super) fn lower<'a>(
     let mut has_renamed = false;
     if is_typescript(script.path) {
         let fields = FieldSemantics::of(script.tsconfig);
-        let mut classes = ClassPreparer { allocator, scoping: &mut scoping, fields, has_renamed, unsupported: None };
+        let builder = AstBuilder::from_program(allocator, program);
+        let mut classes =
+            ClassPreparer { allocator, builder, scoping: &mut scoping, fields, has_renamed, unsupported: None };
         classes.visit_program(program);
         if let Some(syntax) = classes.unsupported {
             return Err(vec![script.file.describe(syntax.offset, syntax.message)]);
@@ -52,7 +54,7 @@ pub(super) fn lower<'a>(
         let message = "a namespace cannot export `let` or `var`; export a `const`, such as an object that holds it";
         return Err(vec![script.file.describe(warning.labels.first().map_or(0, |label| label.offset()), message)]);
     }
-    ClassFinisher { allocator }.visit_program(program);
+    ClassFinisher { allocator, builder: AstBuilder::from_program(allocator, program) }.visit_program(program);
     if !program.source_type.is_module() {
         finish_commonjs(allocator, program, script)?;
     }
@@ -65,7 +67,8 @@ fn finish_commonjs<'a>(
     script: Script<'_>,
 ) -> Result<(), Vec<String>> {
     if is_strict_about(script.tsconfig, "alwaysStrict") && !program.has_use_strict_directive() {
-        program.directives.insert(0, Directive::new_use_strict(&AstBuilder::new(allocator)));
+        let builder = AstBuilder::from_program(allocator, program);
+        program.directives.insert(0, Directive::new_use_strict(&builder));
     }
 
     // The transformer leaves `export {}` where it has removed the last import of types.

@@ -3,7 +3,10 @@
 
 use oxc_ast::ast::{AssignmentExpression, CallExpression, Expression, ObjectPropertyKind};
 
-use super::visitor::{Scanner, string_value};
+use super::{
+    static_names::{key_name, property_name},
+    visitor::{Scanner, string_value},
+};
 
 impl Scanner<'_> {
     /// `exports.name = ...` and `module.exports = ...`.
@@ -12,7 +15,7 @@ impl Scanner<'_> {
         if member.is_specific_member_access("module", "exports") {
             self.scan_exported_value(&assignment.right);
         } else if is_exports(member.object()) {
-            self.scan.exports.extend(member.static_property_name().map(|name| name.to_string()));
+            self.scan.exports.extend(property_name(member).map(|name| name.to_string()));
         }
     }
 
@@ -44,8 +47,8 @@ impl Scanner<'_> {
                 for property in &object.properties {
                     match property {
                         ObjectPropertyKind::SpreadProperty(spread) => self.scan_exported_value(&spread.argument),
-                        ObjectPropertyKind::ObjectProperty(property) => {
-                            self.scan.exports.extend(property.key.static_name().map(String::from));
+                        ObjectPropertyKind::ObjectProperty(_) | ObjectPropertyKind::MethodProperty(_) => {
+                            self.scan.exports.extend(property.key().and_then(key_name).map(String::from));
                         }
                     }
                 }

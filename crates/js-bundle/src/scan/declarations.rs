@@ -74,7 +74,11 @@ impl Scanner<'_> {
         if let Some(clause) = attributes.filter(|clause| is_v8 || clause.keyword == WithClauseKeyword::Assert) {
             self.scan.edits.push(Edit::new(Span::new(source.span.end, clause.span.end), ";"));
         }
-        self.scan.requests.push_mut(Request::new(&source.value, source.span.start, RequestKind::Import))
+        self.scan.requests.push_mut(Request::new(
+            &source.value.display().to_string(),
+            source.span.start,
+            RequestKind::Import,
+        ))
     }
 }
 

@@ -7,7 +7,7 @@ use oxc_ast::ast::Expression;
 use oxc_parser::Parser;
 use oxc_span::{GetSpan, SourceType};
 
-use super::visitor::Scanner;
+use super::{static_names::property_name, visitor::Scanner};
 
 /// Refuses a key that is not a name, and a value that is not an expression.
 pub(crate) fn check_definitions(define: &BTreeMap<String, String>) -> Result<(), String> {
@@ -50,7 +50,7 @@ impl Scanner<'_> {
             Expression::ImportMeta(_) => Some("import.meta".to_owned()),
             other => {
                 let member = other.as_member_expression()?;
-                let property = member.static_property_name()?;
+                let property = property_name(member)?;
                 Some(format!("{}.{property}", self.global_path(member.object())?))
             }
         }

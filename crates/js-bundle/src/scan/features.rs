@@ -8,7 +8,10 @@ use oxc_ast::ast::{
 };
 use oxc_span::GetSpan;
 
-use super::{ImportedName, NamedLocale};
+use super::{
+    ImportedName, NamedLocale,
+    static_names::{key_name, property_name},
+};
 use crate::missing::{MissingGlobal, find_missing_global};
 
 /// The globals are only those that an engine lacks.
@@ -78,7 +81,7 @@ impl Features {
     }
 
     pub(super) fn note_call(&mut self, call: &CallExpression<'_>) {
-        let method = call.callee.as_member_expression().and_then(MemberExpression::static_property_name);
+        let method = call.callee.as_member_expression().and_then(property_name);
         if let (Some("put"), [_, _, Argument::ObjectExpression(options)]) = (method, &call.arguments[..]) {
             let mut properties = options.properties.iter().filter_map(|property| property.as_property());
             let metadata = properties.find(|property| property.key.is_specific_static_name("metadata"));
@@ -111,7 +114,7 @@ impl Features {
     }
 
     pub(super) fn note_member(&mut self, member: &MemberExpression<'_>) {
-        let Some(name) = member.static_property_name() else {
+        let Some(name) = property_name(member) else {
             self.computes_variable |= is_env(member.object());
             return;
         };
@@ -146,8 +149,8 @@ fn is_constant(name: &str) -> bool {
 pub(super) fn find_default_members(program: &Program<'_>) -> Vec<ImportedName> {
     let properties = find_default_object(program).into_iter().flat_map(|object| &object.properties);
     let members = properties.filter_map(|property| {
-        let key = &property.as_property()?.key;
-        Some(ImportedName { name: key.static_name()?.into_owned(), offset: key.span().start })
+        let key = property.key()?;
+        Some(ImportedName { name: key_name(key)?.into_owned(), offset: key.span().start })
     });
     members.collect()
 }

@@ -5,6 +5,7 @@ use oxc_span::GetSpan;
 
 use super::{
     ImportedName,
+    static_names::property_name,
     visitor::{Scanner, string_value},
 };
 use crate::missing::find_missing_global;
@@ -26,7 +27,7 @@ pub(crate) enum LocaleUse {
 impl Scanner<'_> {
     /// The full name of a member of `Intl`.
     pub(super) fn intl_member(&self, member: &MemberExpression<'_>) -> Option<String> {
-        let name = member.static_property_name().filter(|_| self.is_global(member.object(), "Intl"))?;
+        let name = property_name(member).filter(|_| self.is_global(member.object(), "Intl"))?;
         Some(format!("Intl.{name}"))
     }
 
@@ -58,7 +59,7 @@ impl Scanner<'_> {
     pub(super) fn scan_locale(&mut self, callee: &Expression<'_>, arguments: &[Argument<'_>]) {
         let Some(member) = callee.as_member_expression() else { return };
         let is_intl = self.is_global(member.object(), "Intl");
-        let (purpose, index) = match member.static_property_name() {
+        let (purpose, index) = match property_name(member) {
             Some("toLocaleString" | "toLocaleDateString" | "toLocaleTimeString") => (LocaleUse::Format, 0),
             Some("toLocaleLowerCase" | "toLocaleUpperCase") => (LocaleUse::Case, 0),
             Some("localeCompare") => (LocaleUse::Order, 1),

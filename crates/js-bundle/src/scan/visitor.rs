@@ -12,7 +12,10 @@ use oxc_ast_visit::{Visit, walk};
 use oxc_semantic::{ScopeFlags, Scoping, SymbolId};
 use oxc_span::{GetSpan, Span};
 
-use super::{ComputedRequest, DenoUse, Edit, Guard, NamespaceSyntax, Request, RequestKind, Scan, UnsupportedSyntax};
+use super::{
+    ComputedRequest, DenoUse, Edit, Guard, NamespaceSyntax, Request, RequestKind, Scan, UnsupportedSyntax,
+    static_names::{key_name, property_name},
+};
 use crate::{Engine, options::Build};
 
 /// Longer strings are not remembered as constants, which only matter as locales.
@@ -93,7 +96,7 @@ impl<'s> Scanner<'s> {
     fn global_property<'a>(&self, member: &MemberExpression<'a>) -> Option<&'a str> {
         let is_global_object =
             ["globalThis", "self", "global"].iter().any(|name| self.is_global(member.object(), name));
-        member.static_property_name().filter(|_| is_global_object)
+        property_name(member).filter(|_| is_global_object)
     }
 
     fn add_call_request(&mut self, argument: &Expression<'_>, kind: RequestKind) -> Option<&mut Request> {
@@ -150,7 +153,7 @@ impl<'s> Scanner<'s> {
     }
 
     fn scan_deno_member(&mut self, member: &MemberExpression<'_>) {
-        let Some(name) = member.static_property_name() else { return };
+        let Some(name) = property_name(member) else { return };
         let name = match object_of(member.object(), "env") {
             Some(object) if self.is_global(object, "Deno") => format!("env.{name}"),
             _ if self.is_global(member.object(), "Deno") => name.to_string(),
@@ -219,7 +222,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
 
     fn visit_object_property(&mut self, property: &ObjectProperty<'a>) {
         if property.shorthand
-            && let (Some(name), Some(value)) = (property.key.static_name(), self.find_definition(&property.value))
+            && let (Some(name), Some(value)) = (key_name(&property.key), self.find_definition(&property.value))
         {
             return self.scan.edits.push(Edit::new(property.span, format!("{name}: {value}")));
         }
@@ -339,14 +342,14 @@ impl<'a> Visit<'a> for Scanner<'_> {
             self.note_intl_probe(&name, member.span().start);
         }
         if let Some(request) = self.find_namespace(member.object()) {
-            self.add_members(request, member.static_property_name().map(|name| name.to_string()));
+            self.add_members(request, property_name(member).map(|name| name.to_string()));
         }
     }
 
     fn visit_variable_declarator(&mut self, variable: &VariableDeclarator<'a>) {
         walk::walk_variable_declarator(self, variable);
         if let (BindingPattern::ObjectPattern(pattern), Some(value)) = (&variable.id, &variable.init) {
-            for name in pattern.properties.iter().filter_map(|property| property.key.static_name()) {
+            for name in pattern.properties.iter().filter_map(|property| key_name(&property.key)) {
                 self.scan.features.note_variable(value, &name);
             }
         }
@@ -360,7 +363,7 @@ impl<'a> Visit<'a> for Scanner<'_> {
         match &variable.id {
             BindingPattern::BindingIdentifier(id) => self.namespaces.extend(id.symbol_id.get().zip(Some(request))),
             BindingPattern::ObjectPattern(pattern) => {
-                let names = pattern.properties.iter().filter_map(|property| property.key.static_name());
+                let names = pattern.properties.iter().filter_map(|property| key_name(&property.key));
                 self.add_members(request, names.map(String::from));
             }
             _ => {}
@@ -424,8 +427,8 @@ impl<'a> Visit<'a> for Scanner<'_> {
 
 pub(super) fn string_value<'a>(expression: &Expression<'a>) -> Option<&'a str> {
     match expression {
-        Expression::StringLiteral(literal) => Some(literal.value.as_str()),
-        Expression::TemplateLiteral(template) => template.single_quasi().map(|text| text.as_str()),
+        Expression::StringLiteral(literal) => literal.value.as_str(),
+        Expression::TemplateLiteral(template) => template.single_quasi()?.as_str(),
         _ => None,
     }
 }
