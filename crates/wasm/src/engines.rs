@@ -119,6 +119,8 @@ fn codegen_config(world: World, method: InterruptMethod, parallel: bool) -> wasm
         .concurrency_support(is_async)
         .wasm_component_model_async(is_async)
         .wasm_features(WasmFeatures::MEMORY64 | WasmFeatures::MULTI_MEMORY, false)
+        // Nodes of release 0.3.0 could not run a version that uses these.
+        .wasm_features(WasmFeatures::WIDE_ARITHMETIC | WasmFeatures::CM_MAP, false)
         // With 4 GiB of address space per linear memory, bounds checks cost nothing.
         .memory_reservation(4 << 30)
         .memory_guard_size(32 << 20)

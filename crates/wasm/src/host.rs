@@ -35,6 +35,7 @@ use crate::{
     guest_output::GuestOutput,
     guest_state::{self, Bucket, Container, GuestState, is_effect, is_state_request, is_wait_until_request},
     interpreter::{MappedSnapshot, SnapshotCall},
+    lenient_http,
     limits::{InstanceLimits, LinearMemoryBudget},
     spin_variables, wasi, wasi_drafts,
 };
@@ -304,11 +305,6 @@ impl HttpHooks {
 }
 
 impl WasiHttpHooks for HttpHooks {
-    /// The same rule as the default `forbidden_header_filter`. The default method allocates that filter for each name.
-    fn is_forbidden_header(&mut self, name: &HeaderName) -> bool {
-        Host::is_hidden_header(name)
-    }
-
     fn send_request(
         &mut self,
         mut request: http::Request<WasiBody>,
@@ -384,6 +380,7 @@ pub(crate) fn component_linker(engine: &Engine, world: World) -> wasmtime::Resul
     let mut linker = Linker::new(engine);
     wasi::add_p2_to_linker(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
+    lenient_http::add_to_linker(&mut linker)?;
     wasi_drafts::add_to_linker(&mut linker)?;
     spin_variables::add_to_linker(&mut linker, world)?;
     guest_state::add_to_linker(&mut linker, world)?;

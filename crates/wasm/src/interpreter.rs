@@ -10,6 +10,7 @@ mod message; // headers and bodies in that interface
 mod snapshot; // runs the interpreter without a host, and captures its memory
 mod split; // separates the interpreter's code from its memory
 mod state_request; // small requests to the cluster's state
+mod stop_flag; // asks a running interpreter to stop; unsafe
 
 use std::{borrow::Cow, sync::Arc};
 

@@ -24,6 +24,7 @@ mod inspect; // what an artifact contains
 mod instance; // one live guest
 mod interpreter; // programs of an interpreter, as snapshots that share its code
 mod interrupt; // stops guests without epoch checks; unsafe
+mod lenient_http; // misuses of wasi:http that deployed components rely on
 mod limits; // memory and tables
 mod missing_import; // imports that Onrush does not provide, explained
 mod offload; // quick functions compute where the request is, others on the guest threads

@@ -17,7 +17,7 @@ use tokio::{
     task::{AbortHandle, coop},
     time::Instant,
 };
-use wasmtime_wasi_http::WasiBody;
+use wasmtime_wasi_http::{WasiBody, p2::body::HostOutgoingBody};
 
 use crate::guest_failure::GuestFailure;
 
@@ -49,11 +49,12 @@ struct ReplyProgress {
     outcome: Option<Result<(), GuestFailure>>,
     reader: Option<Waker>,
     last_progress: Instant,
+    open_bodies: Vec<HostOutgoingBody>,
 }
 
 impl ReplyState {
     pub(crate) fn new(now: Instant) -> Arc<Self> {
-        let progress = ReplyProgress { outcome: None, reader: None, last_progress: now };
+        let progress = ReplyProgress { outcome: None, reader: None, last_progress: now, open_bodies: Vec::new() };
         Arc::new(Self { progress: Mutex::new(progress) })
     }
 
@@ -67,6 +68,11 @@ impl ReplyState {
         if let Some(reader) = reader {
             reader.wake();
         }
+    }
+
+    /// Keeps the bodies that a guest has left open when it returned, so that its reply ends with what it has written.
+    pub(crate) fn keep_open_bodies(&self, bodies: Vec<HostOutgoingBody>) {
+        self.progress.lock().open_bodies = bodies;
     }
 
     /// Records that the head was sent, or a part of the body was read.

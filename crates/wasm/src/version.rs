@@ -30,6 +30,7 @@ use crate::{
     instance::{GuestInstance, LinkedGuest, ReplySlot},
     interpreter::HeapReserve,
     interrupt::{InterruptibleCall, InterruptibleGuest, SharedPermit},
+    lenient_http::take_open_bodies,
     offload::{CallTurn, OffloadPolicy},
     prewarm::CallInterval,
     streamed_reply::{AbortIfStopped, ReplyState, StreamedBody},
@@ -192,6 +193,9 @@ impl WasmVersion {
             DriveEnd::Finished(Err(error)) => Some(self.explain_failure(id, &error, instance.as_ref())),
             DriveEnd::TimedOut(reason) => Some(GuestFailure::Deadline(reason)),
         };
+        if let (None, Some(instance)) = (&failure, &mut instance) {
+            driver.state.keep_open_bodies(take_open_bodies(instance.store.data_mut().table()));
+        }
         self.report_outcome(id, driver, failure.clone());
         instance.iter().for_each(|instance| self.record_memory(instance));
         if let Some(instance) = instance

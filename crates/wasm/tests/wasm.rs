@@ -17,6 +17,8 @@ mod fixture;
 mod hostile_guests;
 #[path = "wasm/key_value_programs.rs"]
 mod key_value_programs;
+#[path = "wasm/misused_http.rs"]
+mod misused_http;
 #[path = "wasm/object_program.rs"]
 mod object_program;
 #[path = "wasm/outgoing.rs"]

@@ -19,7 +19,7 @@ use wasmtime::{bail, error::Context as _};
 use super::{
     call::ENTRY_POINT,
     snapshot::MemoryImage,
-    split::{CodeInterface, HOST_INSTANCE, MEMORY_EXPORT, MEMORY_INSTANCE, memory_type},
+    split::{CodeInterface, HOST_INSTANCE, MEMORY_EXPORT, MEMORY_INSTANCE, memory_type, section_bytes},
 };
 
 /// The name under which a function's component imports the interpreter's code.
@@ -91,7 +91,7 @@ impl Builder {
                 Payload::ModuleSection { .. } => break,
                 _ => bail!("the section {id} comes before the first module"),
             }
-            self.component.section(&RawSection { id, data: &interpreter[range] });
+            self.component.section(&RawSection { id, data: section_bytes(interpreter, &range)? });
         }
         Ok(())
     }

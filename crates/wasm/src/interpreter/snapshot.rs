@@ -4,13 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_runtime::PrepareError;
 use onrush_system::thread_cpu_time;
-use wasmtime::{
-    Instance, Linker, Memory, MemoryType, Module, Store, StoreContextMut, Trap, UpdateDeadline, WasmParams, WasmResults,
-};
+use wasmtime::{Instance, Linker, Memory, MemoryType, Module, Store, Trap, UpdateDeadline, WasmParams, WasmResults};
 
 use super::{
     linking::REALLOC,
     split::{MEMORY_EXPORT, MEMORY_INSTANCE},
+    stop_flag::raise_stop_flag,
 };
 use crate::{
     Config,
@@ -168,7 +167,7 @@ fn instantiate(
     image: &MemoryImage,
     max_time: Duration,
 ) -> wasmtime::Result<(Instance, Memory)> {
-    let memory = Memory::new(&mut *store, MemoryType::new(u32::try_from(image.pages)?, None))?;
+    let memory = Memory::new(&mut *store, MemoryType::new(u32::try_from(image.pages)?, None)?)?;
     memory.write(&mut *store, image.start, &image.bytes)?;
     let mut linker = Linker::new(code.engine());
     linker.define(&mut *store, MEMORY_INSTANCE, MEMORY_EXPORT, memory)?;
@@ -178,10 +177,10 @@ fn instantiate(
     let instance = linker.instantiate(&mut *store, code)?;
     let stop_flag: u32 = call_export(store, instance, "stop_flag", ())?;
     let deadline = thread_cpu_time() + max_time;
-    store.epoch_deadline_callback(move |store: StoreContextMut<'_, InstanceLimits>| {
+    store.epoch_deadline_callback(move |mut store| {
         let overtime = thread_cpu_time().saturating_sub(deadline);
         if !overtime.is_zero() {
-            memory.write(store, stop_flag as usize, &[1])?;
+            raise_stop_flag(&mut store, memory, stop_flag)?;
         }
         Ok(if overtime > STOP_GRACE { UpdateDeadline::Interrupt } else { UpdateDeadline::Continue(1) })
     });

@@ -1,5 +1,7 @@
 //! Separates an interpreter's code from its memory: its main module becomes one that imports the memory.
 
+use std::ops::Range;
+
 use wasm_encoder::{
     EntityType, ImportSection, MemoryType, Module, ModuleType, RawSection,
     reencode::{Reencode as _, RoundtripReencoder},
@@ -34,13 +36,18 @@ impl SplitInterpreter {
     /// Also returns the core module with the code.
     pub(super) fn new(component: &[u8]) -> wasmtime::Result<(Self, Vec<u8>)> {
         let main_module = Parser::new(0).parse_all(component).find_map(|payload| match payload {
-            Ok(Payload::ModuleSection { unchecked_range, .. }) => component.get(unchecked_range),
+            Ok(Payload::ModuleSection { unchecked_range, .. }) => section_bytes(component, &unchecked_range).ok(),
             _ => None,
         });
         let main = MainModule::parse(main_module.context("no core module")?)?;
         let linking = Linking::new(component, &main.interface)?;
         Ok((Self { image: main.image, linking }, main.code.finish()))
     }
+}
+
+/// The part of a file that the parser has located.
+pub(super) fn section_bytes<'a>(file: &'a [u8], range: &Range<u64>) -> wasmtime::Result<&'a [u8]> {
+    file.get(usize::try_from(range.start)?..usize::try_from(range.end)?).context("a section ends outside of its file")
 }
 
 pub(super) const fn memory_type(pages: u64) -> MemoryType {
@@ -66,7 +73,7 @@ impl MainModule {
             let payload = payload?;
             let section = payload.as_section();
             if let (true, Some((id, range))) = (main.read_section(payload)?, section) {
-                main.code.section(&RawSection { id, data: &module[range] });
+                main.code.section(&RawSection { id, data: section_bytes(module, &range)? });
             }
         }
         Ok(main)

@@ -3,7 +3,7 @@ use wasmtime::{
     component::{Component, InstancePre},
 };
 use wasmtime_wasi::{WasiCtxBuilder, p1::WasiP1Ctx};
-use wit_component::{ComponentEncoder, StringEncoding};
+use wit_component::{ComponentEncoder, IndexType, StringEncoding};
 use wit_parser::{ManglingAndAbi, Resolve, WorldId};
 
 use super::*;
@@ -32,7 +32,7 @@ fn command_world(world: World) -> (Resolve, WorldId, String) {
 }
 
 fn link(world: World, resolve: &Resolve, id: WorldId, mut module: Vec<u8>) -> InstancePre<WasiP1Ctx> {
-    wit_component::embed_component_metadata(&mut module, resolve, id, StringEncoding::UTF8).unwrap();
+    wit_component::embed_component_metadata(&mut module, resolve, id, StringEncoding::UTF8, false).unwrap();
     let bytes = ComponentEncoder::default().module(&module).unwrap().encode().unwrap();
     let engine = compiler_engine(world, InterruptMethod::Epochs).unwrap();
     let mut linker = Linker::new(&engine);
@@ -47,7 +47,7 @@ fn link(world: World, resolve: &Resolve, id: WorldId, mut module: Vec<u8>) -> In
 fn a_component_that_imports_every_function_is_linked() {
     for world in [World::P2, World::P3] {
         let (resolve, id, _) = command_world(world);
-        let module = wit_component::dummy_module(&resolve, id, ManglingAndAbi::Standard32);
+        let module = wit_component::dummy_module(&resolve, id, ManglingAndAbi::Standard32, IndexType::I32);
 
         let linked = link(world, &resolve, id, module);
 

@@ -171,11 +171,10 @@ async fn count_size_and_time_of_requests_are_limited() {
     }));
     let guest = prepare_guest(&fixture, &["http://localhost:*"]).await;
     for (path, expected) in [
-        // wasmtime gives guests no error code for an incomplete body.
-        ("/large", "None"),
+        ("/large", "HttpResponseBodySize"),
         ("/long-head", "HttpResponseHeaderSectionSize"),
         ("/silent", "HttpResponseTimeout"),
-        ("/half", "None"),
+        ("/half", "ConnectionReadTimeout"),
     ] {
         let answer = guest.text(&format!("/fetch?http://localhost:{}{path}", server.port)).await;
         assert!(answer.contains(expected), "{path}: {answer}");
