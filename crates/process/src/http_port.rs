@@ -187,7 +187,9 @@ mod tests {
 
     #[test]
     fn a_port_is_not_free_if_a_program_listens_on_it_over_ipv6() {
-        let Ok(listener) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) else { return };
+        let Ok(listener) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) else {
+            return onrush_tests::skip::unsupported("this host has no IPv6 on loopback");
+        };
         assert!(!is_free(listener.local_addr().unwrap().port()));
     }
 

@@ -179,7 +179,9 @@ mod tests {
     /// Disables the scan for the whole process, so no other unit test may depend on it.
     #[test]
     fn an_engine_still_resets_memory_after_its_scan_is_disabled() {
-        let Some(scan) = DirtyScan::detect() else { return };
+        let Some(scan) = DirtyScan::detect() else {
+            return onrush_tests::skip::unsupported("the kernel cannot list written pages (PAGEMAP_SCAN)");
+        };
         let engine = engine_with_one_slot().unwrap();
         let module = Module::new(&engine, MODULE).unwrap();
         assert!(is_memory_reset(&engine, &module).unwrap());
