@@ -82,11 +82,7 @@ impl channel_owner_server::ChannelOwner for ChannelOwnerService {
         let wire::ChannelFollowRequest { channel, after, joining_node } = request.into_inner();
         let batches = self.owner.follow(&decode_name(channel)?, after.map(decode_id));
         let batches = batches.map_err(|error| code_status(error.code, error.why))?;
-        let Some(gateway) = joining_node else {
-            let whole = batches.flat_map(|batch| stream::iter(encode_batch(batch, usize::MAX)));
-            return Ok(Response::new(whole.map(Ok).boxed()));
-        };
-        let permits = self.open_batches_of(NodeId(gateway));
+        let permits = self.open_batches_of(NodeId(joining_node.unwrap_or_default()));
         let parts = batches.flat_map(move |batch| one_at_a_time(encode_batch(batch, PART_BYTES), Arc::clone(&permits)));
         Ok(Response::new(parts.map(Ok).boxed()))
     }

@@ -152,8 +152,8 @@ fn encode_worker_load(worker: WorkerLoad) -> wire::WorkerLoad {
 }
 
 fn decode_worker_load(worker: wire::WorkerLoad) -> WorkerLoad {
-    let cores = worker.cores.unwrap_or_else(|| worker.slots.max(1).into());
-    let load = worker.load.unwrap_or_else(|| worker.functions.iter().map(|load| load.computing).sum::<f64>() / cores);
+    let cores = worker.cores();
+    let load = worker.load();
     let decode_cost = |wire::CallCost { compute_seconds, run_seconds }| CallCost { compute_seconds, run_seconds };
     let functions = worker.functions.into_iter().filter_map(|load| {
         Some(FunctionLoad {
