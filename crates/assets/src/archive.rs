@@ -1,5 +1,5 @@
 //! The artifact with a version's files: their content, an index in JSON, and a trailer that locates the index.
-//! The index of a large site lists parts, which are archives with files alone. `docs/guides/assets.md` describes both
+//! The index of a large site lists parts, which are archives with files alone. `docs/reference/assets.md` describes both
 //! for other writers.
 
 use std::{collections::BTreeMap, ops::Range};
