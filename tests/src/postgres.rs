@@ -162,5 +162,5 @@ fn run(command: &mut Command) -> String {
     let output = command.output().expect("the program is installed");
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8_lossy(&output.stdout);
-    text.strip_suffix('\n').unwrap_or(&text).to_owned()
+    text.trim_suffix('\n').to_owned()
 }

@@ -99,7 +99,7 @@ impl Site {
         let folder = ["/", "/index", "/index.html"].iter().find_map(|end| path.strip_suffix(end));
         let (stem, endings) = match folder {
             Some(folder) => (folder, ["/index.html", ".html"]),
-            None => (path.strip_suffix(".html").unwrap_or(path), [".html", "/index.html"]),
+            None => (path.trim_suffix(".html"), [".html", "/index.html"]),
         };
         endings.iter().find_map(|ending| self.file(&[stem, ending].concat()))
     }

@@ -139,7 +139,7 @@ pub(crate) fn record_date(headers: &mut HeaderMap, now: SystemTime) {
 
 /// An entity tag without its weakness marker, for weak comparison.
 fn opaque_tag(tag: &HeaderValue) -> &[u8] {
-    tag.as_bytes().strip_prefix(b"W/").unwrap_or(tag.as_bytes())
+    tag.as_bytes().trim_prefix(b"W/")
 }
 
 fn remove_hop_by_hop(headers: &mut HeaderMap) {

@@ -48,14 +48,14 @@ pub(crate) fn is_not_modified(method: &Method, request: &HeaderMap, status: Stat
 
 /// Weak comparison (RFC 9110, 8.8.3.2). Entity tags can contain commas, so the list cannot simply be split at them.
 fn list_matches(list: &str, tag: &str) -> bool {
-    let opaque = |tag: &str| tag.strip_prefix("W/").unwrap_or(tag).to_owned();
+    let opaque = |tag: &str| tag.trim_prefix("W/").to_owned();
     let wanted = opaque(tag);
     let mut rest = list.trim();
     if rest == "*" {
         return true;
     }
     while !rest.is_empty() {
-        let start = rest.strip_prefix("W/").unwrap_or(rest);
+        let start = rest.trim_prefix("W/");
         let Some(end) = start.strip_prefix('"').and_then(|inner| inner.find('"')) else { return false };
         let (candidate, remaining) = start.split_at(end + 2);
         if candidate == wanted {

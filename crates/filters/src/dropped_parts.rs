@@ -27,7 +27,7 @@ impl QueryPatterns {
             return Err(FieldError::new("drop-query", format!("at most {MAX_PATTERNS} names")));
         }
         let is_valid = |pattern: &&String| {
-            let name = pattern.strip_suffix('*').unwrap_or(pattern);
+            let name = pattern.trim_suffix('*');
             (1..=MAX_PATTERN_BYTES).contains(&pattern.len()) && !name.contains(['*', '&', '=', '?', '#', ',', ' '])
         };
         if let Some(invalid) = patterns.iter().find(|pattern| !is_valid(pattern)) {

@@ -263,7 +263,7 @@ fn check_reply_head(head: &http::response::Parts, body: &BufferedBody, is_head: 
     let has_no_body = is_head || matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
     if let (Some(declared), BufferedBody::Complete(bytes), false) =
         (head.headers.get(CONTENT_LENGTH), body, has_no_body)
-        && declared.as_bytes() != itoa::Buffer::new().format(bytes.len()).as_bytes()
+        && declared.as_bytes() != bytes.len().format_into(&mut std::fmt::NumBuffer::new()).as_bytes()
     {
         let declared = String::from_utf8_lossy(declared.as_bytes());
         return invalid(format!("the function declared content-length {declared} and sent {} bytes", bytes.len()));

@@ -248,7 +248,7 @@ fn follow_links(entry: &Path, links: &OwnLinks<'_>) -> Result<PathBuf, ImageErro
     for _ in 0..MAX_LINKS {
         let outermost = path.ancestors().skip(1).filter_map(|above| links.get_key_value(above)).last();
         let Some((link, target)) = outermost else { return Ok(path) };
-        let followed = link.with_file_name("").join(target).join(path.strip_prefix(link).unwrap_or(&path));
+        let followed = link.with_file_name("").join(target).join(path.trim_prefix(link));
         let invalid = |why| refuse(entry, &format!("is below the link {link:?}, so its real path {why}"));
         path = checked_path(&followed).map_err(invalid)?;
     }

@@ -72,7 +72,7 @@ fn split_tag(value: &str) -> Option<(ProcessRoute, &str)> {
 /// The value of a cookie if it has this name, without an opening quote.
 fn value_of<'c>(cookie: &'c [u8], name: &str) -> Option<&'c str> {
     let value = str::from_utf8(cookie.strip_prefix(name.as_bytes())?.strip_prefix(b"=")?).ok()?;
-    Some(value.strip_prefix('"').unwrap_or(value))
+    Some(value.trim_prefix('"'))
 }
 
 /// The text with its last bytes, `old`, replaced by `new`.

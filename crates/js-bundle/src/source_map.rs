@@ -60,7 +60,7 @@ fn decode_inline(data: &str) -> Option<String> {
 /// name, `map_directory` is relative to `root`.
 fn name_source(source: &Path, map_directory: &Path, root: &Path) -> String {
     let text = source.to_string_lossy().replace('\\', "/");
-    let text = text.strip_prefix("file://").unwrap_or(&text);
+    let text = text.trim_prefix("file://");
     if let Some((_, rest)) = text.split_once("://") {
         // As in `webpack://project/./src/index.ts`.
         return rest.split_once("/./").map_or_else(|| file_name(Path::new(rest)), |(_, path)| path.to_owned());

@@ -63,7 +63,7 @@ impl ResourcePath {
     pub fn of(method: &Method, target: &str) -> Option<Self> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         // Older SDKs end some paths with a slash.
-        let path = path.strip_suffix('/').unwrap_or(path);
+        let path = path.trim_suffix('/');
         let segments: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
         let (operation, name, part) = supported_operation(method.as_str(), &segments).or_else(|| {
             let (operation, function) = unsupported::find(method, path, query)?;

@@ -201,7 +201,7 @@ fn is_random(word: &[u8]) -> bool {
 fn has_secret_word(text: &str) -> bool {
     find_words(text).any(|word| {
         let word = &text[word];
-        let singular = word.strip_suffix(['s', 'S']).unwrap_or(word);
+        let singular = word.trim_suffix(['s', 'S']);
         // Also the last word of `accessToken`.
         let last = &singular[singular.rfind(|char: char| char.is_ascii_uppercase()).unwrap_or(0)..];
         SECRET_WORDS.iter().any(|secret| secret.eq_ignore_ascii_case(singular) || secret.eq_ignore_ascii_case(last))

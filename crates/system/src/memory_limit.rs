@@ -91,7 +91,7 @@ impl MemoryLimit {
     }
 
     fn read(&self, path: &Path) -> Option<String> {
-        fs::read_to_string(self.root.join(path.strip_prefix("/").unwrap_or(path))).ok()
+        fs::read_to_string(self.root.join(path.trim_prefix("/"))).ok()
     }
 }
 

@@ -38,7 +38,7 @@ impl FromStr for Digest {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let fail = || ParseDigestError(text.chars().take(80).collect());
-        let hex = text.strip_prefix("sha256:").unwrap_or(text).as_bytes();
+        let hex = text.trim_prefix("sha256:").as_bytes();
         if hex.len() != 64 {
             return Err(fail());
         }
@@ -79,7 +79,7 @@ mod tests {
 
         #[test]
         fn only_64_digits_are_a_digest(text in "(sha256:)?[0-9a-fA-F]{60,68}|.{0,80}") {
-            let digits = text.strip_prefix("sha256:").unwrap_or(&text);
+            let digits = text.trim_prefix("sha256:");
             let right = digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
             proptest::prop_assert_eq!(text.parse::<Digest>().is_ok(), right);
         }

@@ -122,7 +122,7 @@ impl FromStr for EgressRule {
         if scheme.is_empty() || !scheme.bytes().all(is_scheme_byte) {
             return Err(format!("{scheme:?} is not a scheme: use lower-case letters, as in https or tcp"));
         }
-        let authority = rest.strip_suffix('/').unwrap_or(rest);
+        let authority = rest.trim_suffix('/');
         if authority.contains(['/', '?', '#', '@']) {
             return Err("expected a host and an optional port, without a path, query or user".to_owned());
         }
@@ -172,7 +172,7 @@ fn parse_host(host: &str) -> Result<HostPattern, String> {
         let has_valid_bytes = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
         has_valid_bytes && (1..=63).contains(&label.len())
     };
-    if name.len() > 253 || !name.strip_suffix('.').unwrap_or(name).split('.').all(is_label) {
+    if name.len() > 253 || !name.trim_suffix('.').split('.').all(is_label) {
         return Err(format!("{host:?} is not a host name; write international names as xn--..."));
     }
     let name = normalize_host(name);
@@ -184,7 +184,7 @@ fn normalize_host(host: &str) -> String {
     let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     match address.and_then(|address| address.parse::<Ipv6Addr>().ok()) {
         Some(address) => format!("[{address}]"),
-        None => host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase(),
+        None => host.trim_suffix('.').to_ascii_lowercase(),
     }
 }
 

@@ -168,7 +168,7 @@ impl ProjectWatcher<'_> {
 
     fn join_paths(&self, paths: &[PathBuf]) -> String {
         let directory: &Path = self.scope.directory();
-        let names = paths.iter().map(|path| path.strip_prefix(directory).unwrap_or(path).display().to_string());
+        let names = paths.iter().map(|path| path.trim_prefix(directory).display().to_string());
         output::replace_control_characters(&output::join_names(&names.collect::<Vec<_>>()))
     }
 }

@@ -162,7 +162,7 @@ impl AllowedOrigin {
         };
         let scheme = scheme.to_ascii_lowercase();
         let host = host.to_ascii_lowercase();
-        let without_star = host.strip_prefix('*').unwrap_or(&host);
+        let without_star = host.trim_prefix('*');
         if !has_only(&scheme, &['+', '-', '.']) || !has_only(without_star, &['.', '-', ':', '[', ']']) {
             return Err(error());
         }

@@ -98,7 +98,7 @@ fn continue_prefix(headers: &HeaderMap, last: &HeaderValue) -> HeaderValue {
     let mut prefix = Vec::new();
     for earlier in headers.get_all(FORWARDED_PREFIX) {
         for part in earlier.as_bytes().split(|byte| *byte == b',').map(<[u8]>::trim_ascii) {
-            prefix.extend_from_slice(part.strip_suffix(b"/").unwrap_or(part));
+            prefix.extend_from_slice(part.trim_suffix(b"/"));
         }
     }
     if prefix.is_empty() {

@@ -21,14 +21,14 @@ const NODE_SUBPATHS: &str = "assert/strict dns/promises fs/promises inspector/pr
 
 /// Whether the engine `v8` has the module.
 pub(crate) fn is_v8_module(specifier: &str) -> bool {
-    let name = specifier.strip_prefix("node:").unwrap_or(specifier);
+    let name = specifier.trim_prefix("node:");
     matches!(specifier, "cloudflare:node" | "cloudflare:workers" | "node:sqlite")
         || is_node_module(name)
         || NODE_SUBPATHS.split(' ').any(|subpath| subpath == name)
 }
 
 pub(crate) fn is_engine_module(specifier: &str) -> bool {
-    specifier == "cloudflare:workers" || ENGINE_MODULES.contains(&specifier.strip_prefix("node:").unwrap_or(specifier))
+    specifier == "cloudflare:workers" || ENGINE_MODULES.contains(&specifier.trim_prefix("node:"))
 }
 
 pub(super) fn is_node_module(name: &str) -> bool {

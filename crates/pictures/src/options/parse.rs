@@ -190,7 +190,7 @@ fn quality(value: &str) -> Result<u32, &'static str> {
 }
 
 fn format(value: &str) -> Result<Option<Format>, &'static str> {
-    Ok(match value.strip_prefix("image/").unwrap_or(value) {
+    Ok(match value.trim_prefix("image/") {
         "auto" => Some(Format::Auto),
         "jpeg" | "jpg" | "baseline-jpeg" => Some(Format::Jpeg),
         "png" => Some(Format::Png),

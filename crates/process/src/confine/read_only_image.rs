@@ -75,7 +75,7 @@ fn resolve_links(path: &Path) -> PathBuf {
 
 /// As in a package, a file becomes a link into a second overlay, where SQLite can create its journal.
 fn link_file(file: &Path, owner: Option<u32>) -> io::Result<()> {
-    let target = Path::new(IMAGE_PATH).join(file.strip_prefix("/").unwrap_or(file));
+    let target = Path::new(IMAGE_PATH).join(file.trim_prefix("/"));
     create_folders(file.parent().unwrap_or(file), owner)?;
     let missing: Vec<_> = target.ancestors().skip(1).take_while(|folder| !folder.is_dir()).collect();
     missing.into_iter().rev().try_for_each(|folder| super::writable_layer::create_folder(folder, owner))?;
@@ -90,7 +90,7 @@ fn open_folder(path: &Path) -> io::Result<OwnedFd> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::openat(CWD, "/", flags, Mode::empty())?;
     let resolve = ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
-    Ok(openat2(root, Path::new(".").join(path.strip_prefix("/").unwrap_or(path)), flags, Mode::empty(), resolve)?)
+    Ok(openat2(root, Path::new(".").join(path.trim_prefix("/")), flags, Mode::empty(), resolve)?)
 }
 
 /// The same, but creates what is missing.

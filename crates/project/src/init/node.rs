@@ -182,7 +182,7 @@ impl<'a> NodePackage<'a> {
 
 /// Lets Node.js run a script that a command names alone, or passes to nodemon, which would outlive its crash.
 fn with_interpreter(command: &str) -> String {
-    let script = command.strip_prefix("nodemon ").unwrap_or(command);
+    let script = command.trim_prefix("nodemon ");
     let program = script.split(' ').next().unwrap_or_default();
     let is_script = [".js", ".mjs", ".cjs"].iter().any(|ending| program.ends_with(ending)) && !program.contains('=');
     if is_script { format!("node {script}") } else { command.to_owned() }

@@ -134,8 +134,7 @@ fn refuse_server_code(directory: &Path, folder: &str) -> Result<(), ProjectError
             .is_some_and(|own| SERVER_EXTENSIONS.iter().any(|extension| own.eq_ignore_ascii_case(extension)))
     };
     let files = walk.build().flatten().take(MAX_FILES).filter(|entry| is_server_code(entry.path()));
-    let mut names: Vec<_> =
-        files.map(|entry| entry.path().strip_prefix(directory).unwrap_or(entry.path()).display().to_string()).collect();
+    let mut names: Vec<_> = files.map(|entry| entry.path().trim_prefix(directory).display().to_string()).collect();
     if names.is_empty() {
         return Ok(());
     }

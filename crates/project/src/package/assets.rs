@@ -258,7 +258,7 @@ impl FolderListing {
     }
 
     fn add(&mut self, entry: &DirEntry, walk: &SiteWalk) -> Result<(), FolderRefusal> {
-        let relative = entry.path().strip_prefix(&self.root).unwrap_or(entry.path());
+        let relative = entry.path().trim_prefix(&self.root);
         let refuse =
             |why: &str| FolderRefusal::from(format!("{relative:?} {why}; remove it, or list it in {IGNORE_FILE}"));
         let name = relative.to_str().filter(|name| !name.contains(|sign: char| sign.is_control() || sign == '\\'));

@@ -212,7 +212,7 @@ fn is_metadata(name: &str) -> bool {
 /// In lower case, without the extension `.sql`.
 fn stem(name: &str) -> String {
     let name = name.to_lowercase();
-    name.strip_suffix(".sql").unwrap_or(&name).to_owned()
+    name.trim_suffix(".sql").to_owned()
 }
 
 fn is_down_stem(stem: &str) -> bool {

@@ -82,7 +82,7 @@ impl FromStr for ManagedRuntime {
         let lower = text.trim().to_ascii_lowercase();
         let (name, version) =
             lower.split_at(lower.find(|sign: char| !sign.is_ascii_alphabetic()).unwrap_or(lower.len()));
-        let version = version.strip_prefix([' ', '-', ':', '@']).unwrap_or(version);
+        let version = version.trim_prefix([' ', '-', ':', '@']);
         let number = |text: Option<&str>| text.and_then(|text| text.parse().ok()).map(Some);
         let (language, version) = match (name, version) {
             ("python", "" | "3") => (Language::Python, Some(None)),

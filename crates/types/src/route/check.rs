@@ -67,7 +67,7 @@ pub fn route_host_problem(host: &str) -> Option<String> {
     if !host.is_ascii() {
         return Some(format!("{}; write an international name in punycode, which begins with xn--", form()));
     }
-    let name = host.strip_prefix("*.").unwrap_or(host);
+    let name = host.trim_prefix("*.");
     name.split('.').any(|label| label.parse::<Label>().is_err()).then(form)
 }
 

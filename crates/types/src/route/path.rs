@@ -29,7 +29,7 @@ pub enum PathSegment<'a> {
 
 /// The segments of a route's path. Malformed parameters are returned as literals.
 pub fn segments(path: &str) -> impl Iterator<Item = PathSegment<'_>> {
-    path.strip_prefix('/').unwrap_or(path).split('/').map(|text| {
+    path.trim_prefix('/').split('/').map(|text| {
         let name = text.strip_prefix('{').and_then(|text| text.strip_suffix('}'));
         match name.map(|name| (name, name.strip_prefix('*'))) {
             None => PathSegment::Literal(text),

@@ -118,7 +118,7 @@ pub(super) fn respond_to_challenge(secret: &str, challenge: &[u8]) -> Option<Str
 
 /// Keys of Standard Webhooks are base64 after an optional prefix, but some senders sign with the text itself.
 fn find_keys(format: WebhookFormat, secret: &str) -> Vec<Vec<u8>> {
-    let encoded = secret.trim().strip_prefix("whsec_").unwrap_or(secret.trim());
+    let encoded = secret.trim().trim_prefix("whsec_");
     let decoded = (format == WebhookFormat::Standard).then(|| LENIENT_BASE64.decode(encoded).ok()).flatten();
     decoded.into_iter().chain([secret.as_bytes().to_vec()]).filter(|key| !key.is_empty()).collect()
 }

@@ -25,7 +25,7 @@ pub(super) fn read_migrations(folder: &Path) -> Result<BTreeMap<String, String>,
     let mut files = BTreeMap::new();
     let mut total_bytes = 0;
     for path in paths {
-        let name = path.strip_prefix(folder).unwrap_or(&path).to_string_lossy().into_owned();
+        let name = path.trim_prefix(folder).to_string_lossy().into_owned();
         if !is_migration_content(&name) {
             files.insert(name, String::new());
             continue;

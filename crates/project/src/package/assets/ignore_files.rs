@@ -46,7 +46,7 @@ impl SiteWalk {
             let (path, name) = (entry.path(), entry.file_name().into_string().ok()?);
             let may_be_loaded = || is_code(&name) || (path.is_dir() && !TOOL_FOLDERS.contains(&name.as_str()));
             let is_left_out = name.starts_with('.') && !visited.contains(path.as_os_str()) && may_be_loaded();
-            is_left_out.then(|| path.strip_prefix(&self.root).unwrap_or(&path).display().to_string())
+            is_left_out.then(|| path.trim_prefix(&self.root).display().to_string())
         });
         let mut hidden: Vec<_> = hidden.collect();
         hidden.sort();
@@ -111,7 +111,7 @@ impl SiteWalk {
         for folder in folders {
             let text = read_rule_file(folder, name)?;
             let rules = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
-            let folder = Path::new("/").join(folder.strip_prefix(&self.root).unwrap_or(folder));
+            let folder = Path::new("/").join(folder.trim_prefix(&self.root));
             files.push(IgnoreFile { folder: folder.display().to_string(), rules: rules.map(str::to_owned).collect() });
         }
         Ok(files)

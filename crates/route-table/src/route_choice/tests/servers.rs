@@ -111,7 +111,7 @@ fn match_handlers(server: &Server, path: &str) -> [Option<Vec<u8>>; ROUTES.len()
     static PATTERNS: LazyLock<[Vec<&str>; ROUTES.len()]> =
         LazyLock::new(|| ROUTES.map(|(_, _, pattern)| pattern.split('/').skip(1).collect()));
     let path = if server.ignores_case { path.to_lowercase() } else { path.to_owned() };
-    let path = if server.ignores_final_slash { path.strip_suffix('/').unwrap_or(&path) } else { &path };
+    let path = if server.ignores_final_slash { path.trim_suffix('/') } else { &path };
     let segments: Vec<_> = path.split('/').skip(1).collect();
     PATTERNS.each_ref().map(|pattern| match_handler(server, pattern, &segments))
 }
