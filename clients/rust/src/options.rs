@@ -83,6 +83,8 @@ pub(crate) fn with_port(address: &str) -> Result<String, ClientError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -94,14 +96,14 @@ mod tests {
         {
             assert_eq!(with_scheme(address).unwrap(), format!("http://{expected}"));
         }
-        assert!(matches!(with_scheme("node:99999"), Err(ClientError::InvalidAddress(_))));
-        assert!(matches!(with_scheme("https://node"), Err(ClientError::TokenRequired)));
-        assert!(matches!(with_scheme("ftp://node"), Err(ClientError::InvalidAddress(_))));
+        assert_matches!(with_scheme("node:99999"), Err(ClientError::InvalidAddress(_)));
+        assert_matches!(with_scheme("https://node"), Err(ClientError::TokenRequired));
+        assert_matches!(with_scheme("ftp://node"), Err(ClientError::InvalidAddress(_)));
     }
 
     #[test]
     fn a_token_that_does_not_identify_its_cluster_is_refused() {
-        assert!(matches!(token_authority("eyJhbGciOiJSUzI1NiJ9.e30.x"), Err(ClientError::AuthorityRequired)));
-        assert!(matches!(token_authority("\"onrush-token.ci.a.b\""), Err(ClientError::InvalidToken(_))));
+        assert_matches!(token_authority("eyJhbGciOiJSUzI1NiJ9.e30.x"), Err(ClientError::AuthorityRequired));
+        assert_matches!(token_authority("\"onrush-token.ci.a.b\""), Err(ClientError::InvalidToken(_)));
     }
 }

@@ -81,6 +81,8 @@ async fn read_error(response: Response) -> ClientError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -88,7 +90,7 @@ mod tests {
         let store = parse_store("photos.shop").unwrap();
         let path = key_path("objects", &store, "cats/a b?.jpg").unwrap();
         assert_eq!(path, "/v1/objects/photos.shop/cats/a%20b%3F.jpg");
-        assert!(matches!(key_path("objects", &store, ""), Err(ClientError::InvalidArgument(_))));
+        assert_matches!(key_path("objects", &store, ""), Err(ClientError::InvalidArgument(_)));
     }
 
     #[tokio::test]

@@ -218,6 +218,8 @@ fn jitter(backoff: Duration, random: u64) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::{fake::call_record, record::StoredBody};
 
@@ -280,13 +282,13 @@ mod tests {
         for status in [301, 410, 415] {
             assert_eq!(after(1, &response(status), as_delivery), RetryDecision::End(CallEnd::Permanent), "{status}");
         }
-        assert!(matches!(after(1, &response(404), as_delivery), RetryDecision::Retry { .. }));
+        assert_matches!(after(1, &response(404), as_delivery), RetryDecision::Retry { .. });
     }
 
     #[test]
     fn a_reply_that_cannot_be_stored_uses_up_no_retry_at_first() {
         let unstored = AttemptOutcome::Unstored { reason: String::new() };
-        assert!(matches!(after(3, &unstored, |_| {}), RetryDecision::Retry { is_counted: false, .. }));
+        assert_matches!(after(3, &unstored, |_| {}), RetryDecision::Retry { is_counted: false, .. });
         let exhausted = RetryDecision::End(CallEnd::RetriesExhausted);
         assert_eq!(after(3, &unstored, |call| call.refusals = MAX_UNSTORED), exhausted);
         assert_eq!(after(1, &unstored, |call| call.policy.retries = 0), exhausted);
@@ -304,7 +306,7 @@ mod tests {
         let once = |call: &mut CallRecord| call.policy.retries = 0;
         assert_eq!(after(1, &lost, once), RetryDecision::End(CallEnd::RetriesExhausted));
         let gone = AttemptOutcome::FunctionGone { reason: String::new() };
-        assert!(matches!(after(1, &gone, |_| {}), RetryDecision::Retry { is_counted: false, .. }));
+        assert_matches!(after(1, &gone, |_| {}), RetryDecision::Retry { is_counted: false, .. });
         assert_eq!(after(1, &gone, many), RetryDecision::End(CallEnd::FunctionGone));
     }
 }

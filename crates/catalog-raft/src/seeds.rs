@@ -119,6 +119,8 @@ fn missing_from(seed: &str, answer: &SeedAnswer) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const UNCLUSTERED: SeedAnswer = SeedAnswer::Unclustered { has_same_seeds: true };
@@ -153,7 +155,7 @@ mod tests {
     fn the_lowest_seed_does_not_depend_on_the_order_of_the_list() {
         let seeds: Vec<_> = ["b:1", "a:1"].map(str::to_owned).to_vec();
         assert_eq!(decide(&seeds, &[UNCLUSTERED, SeedAnswer::ThisProcess]), Ok(JoinDecision::Form));
-        assert!(matches!(decide(&seeds, &[SeedAnswer::ThisProcess, UNCLUSTERED]), Ok(JoinDecision::Wait(_))));
+        assert_matches!(decide(&seeds, &[SeedAnswer::ThisProcess, UNCLUSTERED]), Ok(JoinDecision::Wait(_)));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 #![cfg(feature = "rocksdb")]
 #![allow(clippy::expect_used, clippy::unwrap_used, missing_docs, reason = "a test")]
 
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use bytesize::ByteSize;
 use harness::{TIMEOUT, TestCluster, TestNode, proposal, wait_for};
@@ -51,9 +51,9 @@ async fn three_seeds_form_one_cluster_and_each_node_accepts_writes_and_reads() {
     let again = nodes[2].consensus.commit(repeated, SECONDS(9)).await.unwrap();
     assert_eq!(first, again, "the same request has one outcome");
     let refused = nodes[2].commit(Command::RemoveNode { node: NodeId(99) }).await.unwrap();
-    assert!(matches!(refused.outcome, Outcome::Refused(refusal) if refusal.code == Code::NotFound));
+    assert_matches!(refused.outcome, Outcome::Refused(refusal) if refusal.code == Code::NotFound);
     let invalid = nodes[2].commit(Command::SetVoters { wanted: 4 }).await.unwrap();
-    assert!(matches!(invalid.outcome, Outcome::Refused(refusal) if refusal.code == Code::BadRequest));
+    assert_matches!(invalid.outcome, Outcome::Refused(refusal) if refusal.code == Code::BadRequest);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -336,7 +336,7 @@ async fn a_change_that_is_too_large_is_refused() {
     let store: Arc<dyn CatalogStore> = Arc::clone(&node.consensus) as Arc<dyn CatalogStore>;
     let command = Command::UpdateNode { node: NodeId(1), peer: "x".repeat(2 << 20), roles: Roles::default() };
     let refused = store.commit(proposal(command), SECONDS(5)).await.unwrap();
-    assert!(matches!(refused.outcome, Outcome::Refused(refusal) if refusal.code == Code::TooLarge));
+    assert_matches!(refused.outcome, Outcome::Refused(refusal) if refusal.code == Code::TooLarge);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test")]
 
 use std::{
-    io,
+    assert_matches, io,
     net::{Ipv4Addr, SocketAddr},
     sync::{
         Arc,
@@ -296,7 +296,7 @@ async fn a_node_is_in_its_own_view_before_gossip_runs() {
 async fn a_port_in_use_is_named() {
     let (_socket, peer) = bind(loopback()).await;
     let error = GossipSocket::bind(Arc::new(TokioNetwork), peer).await.err().unwrap();
-    assert!(matches!(error, GossipError::PortInUse(address) if address == peer));
+    assert_matches!(error, GossipError::PortInUse(address) if address == peer);
     assert!(error.to_string().contains("in use"));
 }
 

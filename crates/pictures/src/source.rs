@@ -155,6 +155,8 @@ fn check_size(bytes: usize) -> Result<(), Refusal> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use futures::FutureExt as _;
 
     use super::*;
@@ -177,6 +179,6 @@ mod tests {
         let endless =
             http_body_util::StreamBody::new(futures::stream::pending::<Result<http_body::Frame<Bytes>, InvokeError>>());
         let refused = SourceReader::new().read(&Label::default_namespace(), Body::stream(endless), Some(1 << 30)).await;
-        assert!(matches!(refused, Err(PictureError::Refused(Refusal { status: 413, .. }))));
+        assert_matches!(refused, Err(PictureError::Refused(Refusal { status: 413, .. })));
     }
 }

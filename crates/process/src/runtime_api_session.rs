@@ -178,6 +178,8 @@ impl RuntimeApiSession {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn call() -> CallEvent {
@@ -213,7 +215,7 @@ mod tests {
         assert_eq!(session.reply(&second_id, ProcessReply::TooLarge), Err(UnknownCall), "a second reply");
         assert_eq!(session.reply(&first.id.to_string(), complete("first")), Ok(()));
         for (reply, expected) in [(first_reply, "first"), (second_reply, "second")] {
-            assert!(matches!(reply.await, Ok(ProcessReply::Complete(reply)) if reply == expected));
+            assert_matches!(reply.await, Ok(ProcessReply::Complete(reply)) if reply == expected);
         }
     }
 

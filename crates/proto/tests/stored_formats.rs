@@ -1,6 +1,6 @@
 //! Formats on disk: records read back, files of old versions stay readable, and decoding never panics.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{assert_matches, collections::BTreeMap, path::PathBuf, time::Duration};
 
 use onrush_catalog::{
     ActiveKeys, Catalog, Command, Committed, ExpectedAnnotations, Grant, Outcome, Proposal, SecretRecord,
@@ -473,8 +473,8 @@ fn newer_and_invalid_formats_are_refused() {
     let newer = FormatError::Newer { what: "CatalogSnapshot", found: u32::from(FORMAT) + 1, known: u32::from(FORMAT) };
     assert_eq!(decode_catalog(&bytes), Err(newer));
     bytes[0] = 0;
-    assert!(matches!(decode_catalog(&bytes), Err(FormatError::Malformed { .. })));
-    assert!(matches!(decode_catalog(&[]), Err(FormatError::Malformed { .. })));
+    assert_matches!(decode_catalog(&bytes), Err(FormatError::Malformed { .. }));
+    assert_matches!(decode_catalog(&[]), Err(FormatError::Malformed { .. }));
 }
 
 #[test]

@@ -249,6 +249,8 @@ pub(crate) fn stopped_reason<S: StateMachine>(why: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use openraft::ServerState;
 
     use super::*;
@@ -283,6 +285,6 @@ mod tests {
         metrics.current_leader = Some(1);
         assert_eq!(role(&metrics), Leadership::NoLeader);
         metrics.running_state = Err(openraft::error::Fatal::Stopped);
-        assert!(matches!(role(&metrics), Leadership::Stopped(_)));
+        assert_matches!(role(&metrics), Leadership::Stopped(_));
     }
 }

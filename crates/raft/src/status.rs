@@ -70,6 +70,8 @@ fn named_leader(status: &Status) -> Option<NodeId> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::peer_network::tests::NoPeers;
 
@@ -77,9 +79,9 @@ mod tests {
     fn only_refusals_with_an_error_code_prove_that_nothing_happened() {
         let classify = |status: &Status| CallFailure::classify(status, &NoPeers);
         let refused = refusal(Code::Unavailable, "node 2 does not lead", Some(NodeId(3)));
-        assert!(matches!(classify(&refused), CallFailure::NotProcessed { leader: Some(NodeId(3)), .. }));
+        assert_matches!(classify(&refused), CallFailure::NotProcessed { leader: Some(NodeId(3)), .. });
         let wrong_node = Status::failed_precondition("this is node 2");
-        assert!(matches!(classify(&wrong_node), CallFailure::NotProcessed { .. }));
+        assert_matches!(classify(&wrong_node), CallFailure::NotProcessed { .. });
         for status in [
             Status::unavailable("transport error"),
             Status::deadline_exceeded("late"),

@@ -189,6 +189,8 @@ impl<T: AsyncRead + Unpin> MonitoredStream<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -221,10 +223,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_http2_preface_is_detected_across_reads_and_an_incomplete_one_times_out() {
         let (start, end) = HTTP2_PREFACE.split_at(5);
-        assert!(matches!(verdict_after(&[HTTP2_PREFACE]).await, TimeoutVerdict::CheckAgainAt(_)));
-        assert!(matches!(verdict_after(&[start, end]).await, TimeoutVerdict::CheckAgainAt(_)));
-        assert!(matches!(verdict_after(&[start]).await, TimeoutVerdict::Abort(_)));
-        assert!(matches!(verdict_after(&[start, b"GET / HTTP/1.1"]).await, TimeoutVerdict::Abort(_)));
+        assert_matches!(verdict_after(&[HTTP2_PREFACE]).await, TimeoutVerdict::CheckAgainAt(_));
+        assert_matches!(verdict_after(&[start, end]).await, TimeoutVerdict::CheckAgainAt(_));
+        assert_matches!(verdict_after(&[start]).await, TimeoutVerdict::Abort(_));
+        assert_matches!(verdict_after(&[start, b"GET / HTTP/1.1"]).await, TimeoutVerdict::Abort(_));
     }
 
     #[tokio::test(start_paused = true)]
@@ -251,6 +253,6 @@ mod tests {
         let mut stream = MonitoredStream::new(own, Arc::clone(&activity));
         let blocked = tokio::time::timeout(Duration::from_secs(31), stream.write_all(&[0; 64])).await;
         assert!(blocked.is_err());
-        assert!(matches!(activity.check_timeouts(Instant::now(), TIMEOUTS), TimeoutVerdict::Abort(_)));
+        assert_matches!(activity.check_timeouts(Instant::now(), TIMEOUTS), TimeoutVerdict::Abort(_));
     }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 use std::{
+    assert_matches,
     convert::Infallible,
     num::NonZeroUsize,
     sync::{
@@ -158,7 +159,7 @@ async fn both_protocols_are_served_and_the_service_gets_the_peer_address() {
 async fn a_port_in_use_is_named_with_advice() {
     let first = Server::bind(Config::default(), "127.0.0.1:0".parse().unwrap()).unwrap();
     let error = Server::bind(Config::default(), first.local_addr()).err().unwrap();
-    assert!(matches!(error, BindError::InUse(address) if address == first.local_addr()));
+    assert_matches!(error, BindError::InUse(address) if address == first.local_addr());
     assert!(error.to_string().contains(&first.local_addr().to_string()));
 }
 

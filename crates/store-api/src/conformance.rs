@@ -1,6 +1,6 @@
 //! What every object store must do. The tests of each implementation call [`check_object_store`].
 
-use std::ops::Range;
+use std::{assert_matches, ops::Range};
 
 use bytes::Bytes;
 use futures::{future::join_all, stream};
@@ -132,7 +132,7 @@ async fn check_conditions(objects: &dyn ObjectStore) {
     assert!(is_conflict(put_if("three", Preconditions::matching(first.digest)).await));
 
     let delete_if = async |digest| objects.delete_if(&name("condition"), &Preconditions::matching(digest)).await;
-    assert!(matches!(delete_if(first.digest).await, Err(StoreError::Conflict(_))));
+    assert_matches!(delete_if(first.digest).await, Err(StoreError::Conflict(_)));
     assert_eq!(find(objects, "condition").await.as_ref(), Some(&second));
     assert_eq!(delete_if(second.digest).await, Ok(true));
     assert_eq!(delete_if(second.digest).await, Ok(false));

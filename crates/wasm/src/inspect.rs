@@ -214,6 +214,8 @@ fn invalid_wasm(error: &BinaryReaderError) -> PrepareError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn refusal(bytes: &[u8]) -> String {
@@ -320,6 +322,6 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), [0; 100]).unwrap();
         assert!(read_artifact(file.path(), 100).is_ok());
-        assert!(matches!(read_artifact(file.path(), 99), Err(PrepareError::Unfit(text)) if text.contains("too large")));
+        assert_matches!(read_artifact(file.path(), 99), Err(PrepareError::Unfit(text)) if text.contains("too large"));
     }
 }

@@ -1,5 +1,5 @@
 use std::{
-    fs, io,
+    assert_matches, fs, io,
     path::Path,
     sync::atomic::{AtomicBool, Ordering},
 };
@@ -202,7 +202,7 @@ async fn a_cancelled_upload_leaves_nothing() {
     let upload = tokio::spawn(async move { store.put(endless, None).await });
     wait_until("the upload has begun", || fixture.temporary_files() == 1).await;
     let refused = fixture.put(b"second").await.unwrap_err();
-    assert!(matches!(refused, ArtifactError::Unavailable(why) if why.contains("uploads")));
+    assert_matches!(refused, ArtifactError::Unavailable(why) if why.contains("uploads"));
     upload.abort();
     wait_until("its file is deleted", || fixture.temporary_files() == 0).await;
     fixture.put(b"second").await.unwrap();
@@ -214,7 +214,7 @@ async fn an_upload_fails_after_the_idle_timeout() {
     let fixture = Fixture::new(Config { idle: Duration::from_millis(20), ..Config::default() }).await;
     let silent = stream::iter([Ok(Bytes::from_static(b"hel"))]).chain(stream::pending()).boxed();
     let error = fixture.store.put(silent, None).await.unwrap_err();
-    assert!(matches!(error, ArtifactError::Rejected(why) if why.contains("silent")));
+    assert_matches!(error, ArtifactError::Rejected(why) if why.contains("silent"));
 }
 
 #[tokio::test]
@@ -224,13 +224,13 @@ async fn an_upload_over_a_size_limit_is_refused_early() {
     let announced = ArtifactRef { size: 11, ..artifact_of(b"") };
     let never: ByteStream = stream::pending().boxed();
     let error = fixture.store.put(never, Some(announced)).await.unwrap_err();
-    assert!(matches!(error, ArtifactError::TooLarge(_)));
+    assert_matches!(error, ArtifactError::TooLarge(_));
     let endless = stream::repeat_with(|| Ok(Bytes::from_static(b"four"))).boxed();
     let error = fixture.store.put(endless, None).await.unwrap_err();
-    assert!(matches!(error, ArtifactError::TooLarge(_)));
+    assert_matches!(error, ArtifactError::TooLarge(_));
     fixture.put(&[1; 10]).await.unwrap();
     let error = fixture.put(&[2; 6]).await.unwrap_err();
-    assert!(matches!(error, ArtifactError::Unavailable(why) if why.contains("full")));
+    assert_matches!(error, ArtifactError::Unavailable(why) if why.contains("full"));
     // The refused upload has released its space.
     fixture.put(&[3; 5]).await.unwrap();
 }
@@ -257,7 +257,7 @@ async fn artifacts_leave_the_catalog_its_reserve_of_the_disk() {
     set_free(101);
     let announced = ArtifactRef { size: 2 << 20, ..artifact_of(b"") };
     let error = fixture.store.put(stream::pending().boxed(), Some(announced)).await.unwrap_err();
-    assert!(matches!(error, ArtifactError::Unavailable(_)));
+    assert_matches!(error, ArtifactError::Unavailable(_));
     fixture.put(b"hello").await.unwrap();
 }
 
@@ -324,7 +324,7 @@ async fn without_a_majority_the_error_names_the_missing_voters() {
     let error = fixture.store.secure(artifact, Duration::from_secs(3)).await.unwrap_err().to_string();
     assert!(error.contains("1 of 3") && error.contains("node 3") && !error.contains("node 2 "), "{error}");
     fixture.voters.send_replace(Arc::default());
-    assert!(matches!(fixture.store.secure(artifact, TIMEOUT).await, Err(ArtifactError::Unavailable(_))));
+    assert_matches!(fixture.store.secure(artifact, TIMEOUT).await, Err(ArtifactError::Unavailable(_)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -447,7 +447,7 @@ async fn reads_beyond_the_limit_are_refused_until_one_ends() {
     let fixture = Fixture::new(Config { max_reads: 1, ..Config::default() }).await;
     let artifact = fixture.put(b"hello").await.unwrap();
     let first = fixture.store.read(artifact.digest).await.unwrap();
-    assert!(matches!(fixture.store.read(artifact.digest).await.err(), Some(ArtifactError::Unavailable(_))));
+    assert_matches!(fixture.store.read(artifact.digest).await.err(), Some(ArtifactError::Unavailable(_)));
     drop(first);
     assert!(fixture.store.read(artifact.digest).await.is_ok());
 }

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 
 fn identity() -> NodeIdentity {
@@ -31,7 +33,7 @@ fn an_identity_is_read_back_and_ends_the_request_for_admission() {
 fn a_directory_is_locked_until_it_is_dropped() {
     let temp = tempfile::tempdir().unwrap();
     let first = DataDir::open(temp.path()).unwrap();
-    assert!(matches!(DataDir::open(temp.path()).unwrap_err(), DataDirError::InUse { .. }));
+    assert_matches!(DataDir::open(temp.path()).unwrap_err(), DataDirError::InUse { .. });
     drop(first);
     DataDir::open(temp.path()).unwrap();
 }
@@ -90,7 +92,7 @@ fn the_error_for_a_damaged_file_names_it() {
     let error = dir.identity().unwrap_err();
     assert!(matches!(error, DataDirError::Damaged { .. }) && error.to_string().contains(IDENTITY_FILE), "{error}");
     fs::write(temp.path().join(IDENTITY_FILE), "{\"format\":9}").unwrap();
-    assert!(matches!(dir.identity().unwrap_err(), DataDirError::Newer { found: 9, .. }));
+    assert_matches!(dir.identity().unwrap_err(), DataDirError::Newer { found: 9, .. });
 }
 
 #[test]
@@ -103,5 +105,5 @@ fn a_lost_log_is_detected_after_raft_has_started() {
     dir.mark_raft_started().unwrap();
     dir.raft_dir(NodeId(1)).unwrap();
     fs::remove_dir_all(&raft).unwrap();
-    assert!(matches!(dir.raft_dir(NodeId(1)).unwrap_err(), DataDirError::LogLost { .. }));
+    assert_matches!(dir.raft_dir(NodeId(1)).unwrap_err(), DataDirError::LogLost { .. });
 }

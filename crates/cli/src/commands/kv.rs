@@ -205,6 +205,8 @@ async fn stores(context: &CommandContext) -> Result<(), CliError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use clap::Parser as _;
 
     use super::*;
@@ -236,7 +238,7 @@ mod tests {
         assert_eq!(store_name("sessions", None).unwrap().to_string(), "sessions.default");
         assert_eq!(store_name("sessions", Some("shop")).unwrap().to_string(), "sessions.shop");
         assert_eq!(store_name("sessions.blog", Some("shop")).unwrap().to_string(), "sessions.blog");
-        assert!(matches!(store_name("Sessions", None), Err(CliError::Usage(_))));
-        assert!(matches!(store_name("sessions", Some("a.b")), Err(CliError::Usage(_))));
+        assert_matches!(store_name("Sessions", None), Err(CliError::Usage(_)));
+        assert_matches!(store_name("sessions", Some("a.b")), Err(CliError::Usage(_)));
     }
 }

@@ -1,4 +1,4 @@
-use std::{io::Write as _, os::unix::fs::MetadataExt as _};
+use std::{assert_matches, io::Write as _, os::unix::fs::MetadataExt as _};
 
 use tar::EntryType;
 use tempfile::TempDir;
@@ -157,7 +157,7 @@ fn a_full_disk_is_blamed_on_the_node_and_nothing_is_left() {
     let folder = tempfile::tempdir().unwrap();
     let archive = layer().file("first", [1; 4_000]).file("second", [2; 4_000]).finish();
     let refused = UnpackedLayer::unpack(&archive[..], folder.path(), LayerLimits { free_files: 0, ..LIMITS });
-    assert!(matches!(refused, Err(ImageError::Unavailable(why)) if why.contains("inodes")));
+    assert_matches!(refused, Err(ImageError::Unavailable(why)) if why.contains("inodes"));
     let refused = UnpackedLayer::unpack(&archive[..], folder.path(), LayerLimits { free_bytes: 6_000, ..LIMITS });
     assert!(matches!(&refused, Err(ImageError::Unavailable(why)) if why.contains("almost full")), "{refused:?}");
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::{assert_matches, collections::BTreeMap};
 
 use onrush_types::RequestId;
 use proptest::prelude::*;
@@ -35,7 +35,7 @@ fn a_condition_refuses_all_writes_of_a_proposal() {
         assert_eq!(outcome, Outcome::Conflict(conflict.clone()));
     }
     assert_eq!(read(&state, "b", 1), None);
-    assert!(matches!(state.apply(&proposal(1, vec![swap(first.revision)])).unwrap(), Outcome::Written(_)));
+    assert_matches!(state.apply(&proposal(1, vec![swap(first.revision)])).unwrap(), Outcome::Written(_));
     assert_eq!(read(&state, "a", 1).as_deref(), Some("2"));
     let missing = Write { key: key("c"), ..swap(1) };
     assert_eq!(
@@ -43,7 +43,7 @@ fn a_condition_refuses_all_writes_of_a_proposal() {
         Outcome::Conflict(Conflict { key: key("c"), revision: None })
     );
     let absent = Write { key: key("c"), ..create };
-    assert!(matches!(state.apply(&proposal(1, vec![absent])).unwrap(), Outcome::Written(_)));
+    assert_matches!(state.apply(&proposal(1, vec![absent])).unwrap(), Outcome::Written(_));
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_refused_size_beyond_64_bits_leaves_the_totals_as_they_were() {
     state.apply(&reference("small", 7)).unwrap();
 
     let huge = reference("huge", u64::MAX);
-    assert!(matches!(state.apply(&huge).unwrap(), Outcome::Refused { code: Code::TooLarge, .. }));
+    assert_matches!(state.apply(&huge).unwrap(), Outcome::Refused { code: Code::TooLarge, .. });
     assert_eq!(state.content_bytes(&huge.store.namespace), 7);
 }
 
@@ -112,7 +112,7 @@ fn expired_entries_do_not_exist_and_are_deleted() {
     assert_eq!((read(&state, "s", 99).as_deref(), read(&state, "s", 100)), (Some("x"), None));
     assert!(!state.reader().has_expired_entries(99) && state.reader().has_expired_entries(100));
     let create = Write { condition: Condition::Absent, ..set("s", "y") };
-    assert!(matches!(state.apply(&proposal(100, vec![create])).unwrap(), Outcome::Written(_)));
+    assert_matches!(state.apply(&proposal(100, vec![create])).unwrap(), Outcome::Written(_));
     assert!(!state.reader().has_expired_entries(u64::MAX) && state.key_count() == 2);
 }
 
@@ -121,12 +121,12 @@ fn a_full_namespace_takes_only_writes_that_free_space() {
     let mut state = KeySpace::default();
     let quota = Quota::fixed(300, 1_000, 0);
     let limited = |writes| Proposal { quota, ..proposal(1, writes) };
-    assert!(matches!(state.apply(&limited(vec![set("a", &"x".repeat(200))])).unwrap(), Outcome::Written(_)));
+    assert_matches!(state.apply(&limited(vec![set("a", &"x".repeat(200))])).unwrap(), Outcome::Written(_));
     let Outcome::Refused { code: Code::TooLarge, message } = state.apply(&limited(vec![set("b", "y")])).unwrap() else {
         panic!()
     };
     assert!(message.contains("namespace default") && message.contains("of 300 bytes"), "{message}");
-    assert!(matches!(state.apply(&limited(vec![set("a", "x"), set("b", "y")])).unwrap(), Outcome::Written(_)));
+    assert_matches!(state.apply(&limited(vec![set("a", "x"), set("b", "y")])).unwrap(), Outcome::Written(_));
 }
 
 #[test]

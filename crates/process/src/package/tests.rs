@@ -1,4 +1,4 @@
-use std::{io::Write, time::SystemTime};
+use std::{assert_matches, io::Write, time::SystemTime};
 
 use onrush_system::{DiskReserve, Inodes};
 use rustix::{fs::Mode, process::umask};
@@ -248,7 +248,7 @@ fn the_rules_of_a_package_apply_to_its_parts_together() {
 #[test]
 fn a_full_disk_is_not_blamed_on_the_package() {
     let full = fs::write("/dev/full", "x").unwrap_err();
-    assert!(matches!(damaged(full.into()), PrepareError::Failed(_)));
+    assert_matches!(damaged(full.into()), PrepareError::Failed(_));
     let corrupt = io::Error::from(io::ErrorKind::InvalidData);
-    assert!(matches!(damaged(corrupt.into()), PrepareError::Unfit(_)));
+    assert_matches!(damaged(corrupt.into()), PrepareError::Unfit(_));
 }

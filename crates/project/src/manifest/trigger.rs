@@ -88,7 +88,7 @@ fn parse_trigger(mut table: Table, functions: &BTreeMap<Label, ManifestFunction>
 
 #[cfg(test)]
 mod tests {
-    use std::path::PathBuf;
+    use std::{assert_matches, path::PathBuf};
 
     use onrush_types::TriggerSource;
 
@@ -129,7 +129,7 @@ mod tests {
             ("/nightly", "live".into())
         );
         assert_eq!(triggers[0].spec.schedule().unwrap().timezone.as_deref(), Some("Europe/Berlin"));
-        assert!(matches!(triggers[2].spec.source, TriggerSource::Objects(_)));
+        assert_matches!(triggers[2].spec.source, TriggerSource::Objects(_));
     }
 
     #[test]

@@ -212,6 +212,8 @@ fn malformed(why: impl std::fmt::Display) -> FormatError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use onrush_kv::{Change, Write, fake::proposal};
 
     use super::*;
@@ -239,7 +241,7 @@ mod tests {
         assert_eq!(decode_key_space(&with_invalid_row), Err(invalid("EntryRow", "store")));
 
         let newer = [&[u8::MAX], &empty[1..]].concat();
-        assert!(matches!(decode_key_space(&newer), Err(FormatError::Newer { .. })));
+        assert_matches!(decode_key_space(&newer), Err(FormatError::Newer { .. }));
         for without_head in [&empty[..0], &empty[..1]] {
             assert!(decode_key_space(without_head).is_err());
         }

@@ -108,6 +108,8 @@ impl AsyncRead for CgiStdin {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::AsyncReadExt;
 
     use super::*;
@@ -121,6 +123,6 @@ mod tests {
         let mut rest = String::new();
         second.read_to_string(&mut rest).await.unwrap();
         assert_eq!(rest, "uest");
-        assert!(matches!(first.blocking_read(3).await, Err(StreamError::Closed)));
+        assert_matches!(first.blocking_read(3).await, Err(StreamError::Closed));
     }
 }

@@ -255,6 +255,8 @@ impl HttpBody for CgiBody {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn stdout() -> (CgiStdout, ReplySlot) {
@@ -283,7 +285,7 @@ mod tests {
         stdout.ready().await;
         stdout.end(Ok(()));
         assert!(body.frame().await.is_none());
-        assert!(matches!(stdout.check_write(), Err(StreamError::Closed)));
+        assert_matches!(stdout.check_write(), Err(StreamError::Closed));
     }
 
     #[test]

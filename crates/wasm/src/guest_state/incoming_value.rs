@@ -81,6 +81,8 @@ impl InputStream for ValueReader {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[tokio::test]
@@ -89,6 +91,6 @@ mod tests {
         assert!(reader.read(9).unwrap().is_empty(), "nothing has arrived yet");
         assert_eq!(reader.blocking_read(3).await.unwrap(), "012");
         assert_eq!(reader.blocking_read(3).await.unwrap(), "3");
-        assert!(matches!(reader.blocking_read(3).await, Err(StreamError::Closed)));
+        assert_matches!(reader.blocking_read(3).await, Err(StreamError::Closed));
     }
 }

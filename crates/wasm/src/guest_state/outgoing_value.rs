@@ -159,6 +159,8 @@ impl OutputStream for ValueWriter {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use onrush_kv::Consistency;
     use onrush_store_api::fake::FakeObjectStore;
     use onrush_types::StoreName;
@@ -219,6 +221,6 @@ mod tests {
         let mut value = OutgoingValue::new(Arc::default());
         let mut writer = value.take_writer().unwrap();
         let written = writer.blocking_write_and_flush(vec![7_u8; 3_000_000].into()).await;
-        assert!(matches!(written, Err(StreamError::LastOperationFailed(_))));
+        assert_matches!(written, Err(StreamError::LastOperationFailed(_)));
     }
 }

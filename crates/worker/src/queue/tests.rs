@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use onrush_types::FunctionName;
 use proptest::prelude::*;
 
@@ -276,7 +278,7 @@ fn a_call_that_would_miss_its_deadline_is_refused_at_once() {
     let retry = QueueRequest { is_retry: true, ..short(&node, &function) };
     assert_eq!(node.enqueue_request(&retry, 9), Err(QueueRefusal::WaitTooLong(300 * MS)));
     let late = QueueRequest { deadline: node.now, ..retry };
-    assert!(matches!(node.enqueue_request(&late, 9), Err(QueueRefusal::WaitTooLong(_))));
+    assert_matches!(node.enqueue_request(&late, 9), Err(QueueRefusal::WaitTooLong(_)));
 }
 
 #[test]

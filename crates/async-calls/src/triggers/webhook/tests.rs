@@ -1,7 +1,7 @@
 //! Unless a test names another origin, its signatures were made by the senders' libraries for Python: stripe 17.2.0,
 //! slack_sdk 3.53.0, svix 2.9.1 and standardwebhooks 1.4.2.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use http::HeaderName;
 use serde_json::{Value, json};
@@ -104,7 +104,7 @@ async fn an_event_of_slack_is_known_by_its_id() {
     let retry = slack_headers("1798000060", "v0=b3fb1174864c5e0c8f6b05844954f0cd2fe9cbb636fdff5bd0e31adbd2a82edc");
     let slack = Receiver::new("slack", SLACK_SECRET).await;
     slack.check_delivery(&first, body).await;
-    assert!(matches!(slack.send(&retry, body).await, Ok(WebhookResponse::Accepted(_))));
+    assert_matches!(slack.send(&retry, body).await, Ok(WebhookResponse::Accepted(_)));
     assert_eq!(slack.bench.count_calls().await, 1);
 }
 

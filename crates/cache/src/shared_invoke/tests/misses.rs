@@ -1,5 +1,7 @@
 //! Concurrent misses on a route that has only `cache`, and replies that are too large.
 
+use std::assert_matches;
+
 use super::{
     streaming::{send, streaming},
     *,
@@ -91,6 +93,6 @@ async fn a_reply_that_is_too_large_is_named_in_the_log_of_its_function() {
         drop(body);
         assert_eq!(read(leader.await.unwrap().unwrap()).await.2, "abcdef");
         let lines = lines.lock();
-        assert!(matches!(&lines[..], [line] if line.contains("for /x is too large") && line.contains("`largest`")));
+        assert_matches!(&lines[..], [line] if line.contains("for /x is too large") && line.contains("`largest`"));
     }
 }

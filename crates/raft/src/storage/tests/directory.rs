@@ -1,4 +1,4 @@
-use std::{fs, path::Path};
+use std::{assert_matches, fs, path::Path};
 
 use super::*;
 use crate::storage::{Storage, StorageOpenError, open};
@@ -33,8 +33,8 @@ fn a_foreign_directory_is_refused_and_unchanged() {
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 
     let file = dir.path().join("thesis.txt");
-    assert!(matches!(open_counter(&file).unwrap_err(), StorageOpenError::NotOurs { .. }));
-    assert!(matches!(open_counter(&file.join("below")).unwrap_err(), StorageOpenError::Io { .. }));
+    assert_matches!(open_counter(&file).unwrap_err(), StorageOpenError::NotOurs { .. });
+    assert_matches!(open_counter(&file.join("below")).unwrap_err(), StorageOpenError::Io { .. });
 
     let dir = tempfile::tempdir().unwrap();
     let markers: [&[u8]; 5] = [
@@ -46,7 +46,7 @@ fn a_foreign_directory_is_refused_and_unchanged() {
     ];
     for marker in markers {
         fs::write(dir.path().join("FORMAT"), marker).unwrap();
-        assert!(matches!(open_counter(dir.path()).unwrap_err(), StorageOpenError::NotOurs { .. }));
+        assert_matches!(open_counter(dir.path()).unwrap_err(), StorageOpenError::NotOurs { .. });
     }
 }
 

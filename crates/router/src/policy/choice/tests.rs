@@ -1,4 +1,4 @@
-use std::collections::BTreeSet;
+use std::{assert_matches, collections::BTreeSet};
 
 use super::{
     super::{ReportedLoad, candidates::fake::FakeCandidates},
@@ -136,13 +136,13 @@ fn other_nodes_are_probed_if_little_is_known_of_them_and_much_can_be_saved() {
     assert_eq!(chosen, Some(idle));
     // Once the budget is spent, a node is chosen without probes.
     while gateway.model.probe_budget.try_spend(1) {}
-    assert!(matches!(gateway.choose_at(later), NodeChoice::Send(1..)));
+    assert_matches!(gateway.choose_at(later), NodeChoice::Send(1..));
 }
 
 #[test]
 fn a_fresh_report_of_an_idle_node_makes_probes_unnecessary() {
     let mut gateway = TestGateway::new(&[12, 0, 0]);
-    assert!(matches!(gateway.choose(), NodeChoice::Send(1 | 2)));
+    assert_matches!(gateway.choose(), NodeChoice::Send(1 | 2));
 }
 
 #[test]
