@@ -13,7 +13,7 @@ pub struct ProxyUrl(String);
 
 impl ProxyUrl {
     pub(crate) fn matcher(&self) -> Matcher {
-        Matcher::builder().all(self.0.as_str()).build()
+        Matcher::builder().all(self.0.as_str()).build_lossy()
     }
 }
 

@@ -1,11 +1,10 @@
 //! TLS to servers that do not belong to the cluster.
 
-use std::{fmt::Display, path::Path, sync::Arc};
+use std::{fmt::Display, path::Path};
 
 use onrush_types::has_byte_order_mark;
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring,
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 
@@ -29,7 +28,7 @@ pub fn public_tls(authorities: Option<&Path>) -> Result<ClientConfig, String> {
             roots.add(authority.map_err(|error| failed(&error))?).map_err(|error| failed(&error))?;
         }
     }
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(crate::crypto_provider());
     let config = config.with_safe_default_protocol_versions().map_err(|error| format!("TLS: {error}"))?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }

@@ -7,10 +7,11 @@ use chacha20poly1305::{
     KeyInit as _, XChaCha20Poly1305, XNonce,
     aead::{Aead as _, Payload},
 };
+use onrush_egress::crypto_provider;
 use onrush_types::{Digest, EncryptedValue, KeyId};
 use sha2::{Digest as _, Sha256};
 
-use crate::{Secret, Vault, crypto_provider::provider};
+use crate::{Secret, Vault};
 
 const NONCE_LENGTH: usize = 24;
 /// Separates the keys derived for this purpose from all others.
@@ -31,7 +32,7 @@ impl CodeSeal {
         let keys = self.0.keys()?;
         let key = keys.current();
         let mut nonce = XNonce::default();
-        provider().secure_random.fill(&mut nonce).ok()?;
+        crypto_provider().secure_random.fill(&mut nonce).ok()?;
         let message = Payload { msg: &[], aad: &authenticated_data(name, digest, key.id()) };
         let tag = derive_cipher(key).encrypt(&nonce, message).ok()?;
         Some(EncryptedValue { key: key.id(), bytes: [&nonce[..], &tag].concat().into() })

@@ -1,5 +1,6 @@
 //! Certificates by host, which the gateway presents by SNI. They come from ACME, and change while the node runs.
 
+use onrush_egress::crypto_provider;
 use std::{collections::HashMap, fmt, sync::Arc};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -13,9 +14,7 @@ use tokio::net::TcpListener;
 use tracing::warn;
 
 use crate::{
-    OptionalTlsListener, TlsListener, TrustError,
-    crypto_provider::provider,
-    tls,
+    OptionalTlsListener, TlsListener, TrustError, tls,
     tls_listener::{ConfigSource, handshake_queue},
 };
 
@@ -87,7 +86,7 @@ impl HostCertificates {
 fn load_certificate(chain: &str, key: &str) -> Option<CertifiedKey> {
     let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>().ok()?;
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).ok()?;
-    CertifiedKey::from_der(chain, key, &provider()).ok()
+    CertifiedKey::from_der(chain, key, &crypto_provider()).ok()
 }
 
 struct HostResolver {

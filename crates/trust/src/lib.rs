@@ -8,7 +8,6 @@ mod authenticator; // clients: cluster tokens and OpenID Connect
 mod authority; // signs the nodes' certificates
 mod client_network; // connections of clients, which know the cluster by a token
 mod code_seal; // proof that compiled code is from this cluster
-mod crypto_provider; // for TLS and random secrets
 mod derived_keys; // for other purposes, from the keys that all nodes have
 mod function_secrets; // decrypted for a function's instances
 #[cfg(any(test, feature = "test-util"))]

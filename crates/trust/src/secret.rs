@@ -1,5 +1,6 @@
 //! 256 random bits: the secret of a token, or a key.
 
+use onrush_egress::crypto_provider;
 use std::fmt;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -7,7 +8,7 @@ use onrush_types::Digest;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::{TrustError, crypto_provider::provider};
+use crate::TrustError;
 
 /// A secret from the operating system's random number generator. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +22,7 @@ impl Secret {
     /// The operating system provides no random numbers.
     pub fn random() -> Result<Self, TrustError> {
         let mut bytes = [0; 32];
-        let filled = provider().secure_random.fill(&mut bytes);
+        let filled = crypto_provider().secure_random.fill(&mut bytes);
         let failed =
             |_| TrustError { what: "a new secret", why: "the operating system provides no random numbers".to_owned() };
         filled.map_err(failed)?;

@@ -1,5 +1,6 @@
 //! The rustls configurations. Nodes use TLS 1.3 between themselves; clients may use 1.2.
 
+use onrush_egress::crypto_provider;
 use std::{fmt, sync::Arc, time::Duration};
 
 use onrush_seams::WallClock;
@@ -18,7 +19,6 @@ use tokio::sync::watch;
 use crate::{
     Fingerprint, TrustError,
     authority::{NewAuthority, parse_node_hostname},
-    crypto_provider::provider,
     member_keys::MemberKeys,
     verify::{FingerprintVerifier, ServerCheck},
 };
@@ -49,7 +49,7 @@ pub(crate) fn client_by_fingerprint(
     check: ServerCheck,
     clock: &Arc<dyn WallClock>,
 ) -> Result<ClientConfig, TrustError> {
-    let provider = provider();
+    let provider = crypto_provider();
     let config = ClientConfig::builder_with_details(Arc::clone(&provider), time_provider(clock));
     let config = config.with_protocol_versions(&[&TLS13]).map_err(TrustError::at("TLS"))?;
     let verifier = Arc::new(FingerprintVerifier { authority, check, provider });
@@ -58,7 +58,8 @@ pub(crate) fn client_by_fingerprint(
 
 /// For connections from member to member: both present a certificate, and the server's must name the expected node.
 pub(crate) fn member_client(keys: &MemberKeys, clock: &Arc<dyn WallClock>) -> Result<ClientConfig, TrustError> {
-    let config = ClientConfig::builder_with_details(provider(), time_provider(clock)).with_protocol_versions(&[&TLS13]);
+    let config =
+        ClientConfig::builder_with_details(crypto_provider(), time_provider(clock)).with_protocol_versions(&[&TLS13]);
     let config = config.map_err(TrustError::at("TLS"))?.with_root_certificates(root_store(keys)?);
     config
         .with_client_auth_cert(certificate_chain(keys), parse_private_key(&keys.key)?)
@@ -68,9 +69,10 @@ pub(crate) fn member_client(keys: &MemberKeys, clock: &Arc<dyn WallClock>) -> Re
 /// For the peer listener of a member. Certificates are optional, because joining nodes have none.
 pub(crate) fn peer_server(keys: &MemberKeys, clock: &Arc<dyn WallClock>) -> Result<ServerConfig, TrustError> {
     let what = "TLS between nodes";
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(root_store(keys)?), provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(root_store(keys)?), crypto_provider());
     let verifier = verifier.allow_unauthenticated().build().map_err(TrustError::at(what))?;
-    let config = ServerConfig::builder_with_details(provider(), time_provider(clock)).with_protocol_versions(&[&TLS13]);
+    let config =
+        ServerConfig::builder_with_details(crypto_provider(), time_provider(clock)).with_protocol_versions(&[&TLS13]);
     let config = config.map_err(TrustError::at(what))?.with_client_cert_verifier(verifier);
     config.with_single_cert(certificate_chain(keys), parse_private_key(&keys.key)?).map_err(TrustError::at(what))
 }
@@ -81,7 +83,7 @@ pub(crate) fn pristine_server(
     own: NewAuthority,
     expected_node: watch::Sender<Option<NodeId>>,
 ) -> Result<ServerConfig, TrustError> {
-    let provider = provider();
+    let provider = crypto_provider();
     let certificate = CertifiedKey::from_der(vec![own.certificate], parse_private_key(&own.key)?, &provider);
     let certificate = Arc::new(certificate.map_err(TrustError::at("TLS"))?);
     let config = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
@@ -108,7 +110,7 @@ impl ResolvesServerCert for PristineCertResolver {
 /// For the listeners of a member that serve clients.
 pub(crate) fn client_server(keys: &MemberKeys) -> Result<ServerConfig, TrustError> {
     let what = "TLS towards clients";
-    let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let config = ServerConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
     let config = config.map_err(TrustError::at("TLS"))?.with_no_client_auth();
     let config = config.with_single_cert(certificate_chain(keys), parse_private_key(&keys.key)?);
     configure_for_browsers(config.map_err(TrustError::at(what))?)
@@ -116,7 +118,7 @@ pub(crate) fn client_server(keys: &MemberKeys) -> Result<ServerConfig, TrustErro
 
 /// For a gateway with the operator's own certificate.
 pub(crate) fn gateway_server(resolver: Arc<dyn ResolvesServerCert>) -> Result<ServerConfig, TrustError> {
-    let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let config = ServerConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
     configure_for_browsers(config.map_err(TrustError::at("TLS"))?.with_no_client_auth().with_cert_resolver(resolver))
 }
 

@@ -7,6 +7,7 @@
 //!
 //! Namespace, name and the key's id are authenticated: a value that was moved to another name does not decrypt.
 
+use onrush_egress::crypto_provider;
 use std::sync::Arc;
 
 use chacha20poly1305::{
@@ -16,7 +17,7 @@ use chacha20poly1305::{
 use onrush_types::{Code, EncryptedValue, KeyId, SecretName, SecretValue};
 use sha2::{Digest as _, Sha256};
 
-use crate::{Secret, SharedKeys, crypto_provider::provider};
+use crate::{Secret, SharedKeys};
 
 const NONCE_LENGTH: usize = 24;
 /// Separates the keys derived for this purpose from those for gossip.
@@ -94,7 +95,7 @@ impl Vault {
         let secret = keys.get(key).ok_or(VaultError::NoKey(key))?;
         let mut nonce = XNonce::default();
         let failed = || VaultError::EncryptionFailed(name.clone());
-        provider().secure_random.fill(&mut nonce).map_err(|_| failed())?;
+        crypto_provider().secure_random.fill(&mut nonce).map_err(|_| failed())?;
         let message = Payload { msg: value.expose().as_bytes(), aad: &authenticated_data(name, key) };
         let text = derive_cipher(secret).encrypt(&nonce, message).map_err(|_| failed())?;
         Ok(EncryptedValue { key, bytes: [&nonce[..], &text].concat().into() })

@@ -1,5 +1,6 @@
 //! Verifies servers by their authority's fingerprint, without its certificate at hand.
 
+use onrush_egress::crypto_provider;
 use std::{sync::Arc, time::Duration};
 
 use rustls::{
@@ -13,7 +14,7 @@ use rustls::{
     server::ParsedCertificate,
 };
 
-use crate::{Fingerprint, crypto_provider::provider};
+use crate::Fingerprint;
 
 /// Accepts servers whose authority has this fingerprint.
 #[derive(Debug)]
@@ -40,7 +41,7 @@ pub(crate) fn is_accepted(certificate: &CertificateDer<'_>, authority: &Certific
     let mut roots = RootCertStore::empty();
     let Ok(certificate) = ParsedCertificate::try_from(certificate) else { return false };
     let now = UnixTime::since_unix_epoch(Duration::from_millis(now_ms));
-    let algorithms = provider().signature_verification_algorithms.all;
+    let algorithms = crypto_provider().signature_verification_algorithms.all;
     roots.add(authority.clone()).is_ok()
         && verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], now, algorithms).is_ok()
 }
@@ -54,7 +55,7 @@ pub(crate) fn names_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
 /// When a certificate expired, in seconds since the epoch; none if it is valid, or invalid for another reason.
 pub(crate) fn expired_at(certificate: &CertificateDer<'_>, roots: &RootCertStore, now: UnixTime) -> Option<u64> {
     let certificate = ParsedCertificate::try_from(certificate).ok()?;
-    let algorithms = provider().signature_verification_algorithms.all;
+    let algorithms = crypto_provider().signature_verification_algorithms.all;
     match verify_server_cert_signed_by_trust_anchor(&certificate, roots, &[], now, algorithms) {
         Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => Some(not_after.as_secs()),
         Ok(()) | Err(_) => None,
@@ -64,7 +65,7 @@ pub(crate) fn expired_at(certificate: &CertificateDer<'_>, roots: &RootCertStore
 /// Whether the validity of a certificate begins after `now`.
 pub(crate) fn is_not_valid_yet(certificate: &CertificateDer<'_>, roots: &RootCertStore, now: UnixTime) -> bool {
     let Ok(certificate) = ParsedCertificate::try_from(certificate) else { return false };
-    let algorithms = provider().signature_verification_algorithms.all;
+    let algorithms = crypto_provider().signature_verification_algorithms.all;
     let verified = verify_server_cert_signed_by_trust_anchor(&certificate, roots, &[], now, algorithms);
     matches!(verified, Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })))
 }

@@ -1,6 +1,6 @@
 //! HTTP requests to registries, with the machine's certificate authorities and proxy.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{error::Error, time::Duration};
 
 use bytes::Bytes;
 use http::{Request, Response};
@@ -24,7 +24,7 @@ impl RegistryTransport {
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(found.map_err(|error| failed(&error))?.certs);
 
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(onrush_egress::crypto_provider());
         let builder = builder.with_safe_default_protocol_versions().map_err(|error| failed(&error))?;
         Ok(Self(Transport::Environment.into_client(builder.with_root_certificates(authorities).with_no_client_auth())))
     }

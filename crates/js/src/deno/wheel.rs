@@ -1,6 +1,6 @@
 //! Downloads the wheel of a release, with the machine's certificate authorities and proxy, and unpacks its executable.
 
-use std::{fs::File, io, path::Path, sync::Arc, time::Duration};
+use std::{fs::File, io, path::Path, time::Duration};
 
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
@@ -57,7 +57,7 @@ async fn download(release: &DenoRelease, file: &mut tokio::fs::File) -> io::Resu
 fn create_client() -> io::Result<HttpClient> {
     let mut authorities = RootCertStore::empty();
     authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(onrush_egress::crypto_provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     Ok(Transport::Environment.into_client(builder.with_root_certificates(authorities).with_no_client_auth()))
 }

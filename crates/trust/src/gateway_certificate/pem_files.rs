@@ -1,5 +1,6 @@
 //! Reads a certificate chain and its key from PEM files, and says what is wrong with them.
 
+use onrush_egress::crypto_provider;
 use std::{
     fmt::Display,
     fs::File,
@@ -15,7 +16,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-use crate::{TrustError, crypto_provider::provider, pem_text::remove_byte_order_marks};
+use crate::{TrustError, pem_text::remove_byte_order_marks};
 
 const CHAIN_FLAG: &str = "--tls-cert";
 const KEY_FLAG: &str = "--tls-key";
@@ -37,7 +38,7 @@ impl PemFiles {
         let chain = parse_chain(&chain).map_err(|why| self.chain_error(why))?;
         let key = read_file(&self.key).map_err(|why| self.key_error(why))?;
         let key = parse_key(&key).map_err(|why| self.key_error(why))?;
-        let key = provider().key_provider.load_private_key(key).map_err(|_| {
+        let key = crypto_provider().key_provider.load_private_key(key).map_err(|_| {
             self.key_error("unsupported key: expected RSA with 2048 to 4096 bits, ECDSA on P-256 or P-384, or Ed25519")
         })?;
         let certified = CertifiedKey::new(chain, key);

@@ -18,7 +18,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         ServerConfig,
-        crypto::ring,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     },
 };
@@ -211,7 +210,7 @@ fn pem_file(name: &str) -> PathBuf {
 async fn only_a_trusted_server_gets_an_encrypted_request() {
     let certificates = CertificateDer::pem_file_iter(pem_file("server.pem")).unwrap().map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_file(pem_file("server.key")).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ServerConfig::builder_with_provider(onrush_egress::crypto_provider());
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = config.with_single_cert(certificates, key).unwrap();
     let server = RecordingServer::start(Some(TlsAcceptor::from(Arc::new(config)))).await;

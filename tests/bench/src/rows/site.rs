@@ -11,7 +11,6 @@ use tokio_rustls::{
     TlsConnector,
     rustls::{
         CipherSuite, ClientConfig, HandshakeKind, NamedGroup, RootCertStore,
-        crypto::ring::default_provider,
         pki_types::{CertificateDer, ServerName},
     },
 };
@@ -164,7 +163,7 @@ impl StaticSite {
     fn new_browser(&self) -> anyhow::Result<TlsConnector> {
         let mut roots = RootCertStore::empty();
         roots.add(self.certificate.clone())?;
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+        let config = ClientConfig::builder_with_provider(onrush_egress::crypto_provider());
         let config = config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
         Ok(Arc::new(config).into())
     }
