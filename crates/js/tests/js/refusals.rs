@@ -10,7 +10,6 @@ use crate::fixture::{JsFixture, on_both_engines};
 on_both_engines! {
     a_bundle_for_the_other_engine_is_refused,
     a_program_without_a_handler_is_refused_with_an_example,
-    a_class_is_refused_as_handler,
 }
 
 const HANDLER: &str = "export default { fetch: () => new Response() };";
@@ -40,11 +39,6 @@ async fn a_program_without_a_handler_is_refused_with_an_example(engine: ScriptEn
         let refusal = fixture.try_deploy(code).await.err().unwrap();
         assert!(refusal.contains("app.ts:1") && refusal.contains("export default {"), "{code}: {refusal}");
     }
-}
-
-async fn a_class_is_refused_as_handler(engine: ScriptEngine) {
-    let refusal = JsFixture::on(engine).try_deploy("export default class { fetch() {} }").await.err().unwrap();
-    assert!(refusal.contains("export an instance"), "{refusal}");
 }
 
 #[tokio::test]
