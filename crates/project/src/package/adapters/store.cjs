@@ -28,7 +28,7 @@ const deployed = JSON.parse(readFileSync(join(__dirname, "build.json"), "utf8"))
 const now = Date.now;
 const agent = new http.Agent({ keepAlive: true });
 
-/** @typedef {{ lastModified: number, value: unknown }} Entry */
+/** @typedef {{ lastModified: number, value: unknown, cacheControl?: unknown }} Entry */
 
 /** @type {Map<string, { value: unknown, bytes: number }>} The least recently used first. */
 const memory = new Map();

@@ -5,7 +5,7 @@ import site
 import sys
 
 
-def hide_packages_of_node():
+def hide_packages_of_node() -> None:
     listed = os.environ.get("PYTHONPATH", "").split(os.pathsep)
     # The node adds this folder only on a base image.
     if "/var/runtime" in listed or sys.prefix != sys.base_prefix:
@@ -14,7 +14,7 @@ def hide_packages_of_node():
     sys.path[:] = [folder for folder in sys.path if folder not in folders]
 
     # What their .pth files have installed, such as setuptools' replacement for distutils.
-    def is_of_node(name):
+    def is_of_node(name: str) -> bool:
         module = sys.modules.get(name)
         paths = [getattr(module, "__file__", None) or "", *getattr(module, "__path__", [])]
         return any(path.startswith(folder + os.sep) for path in paths for folder in folders)
