@@ -165,10 +165,11 @@ async fn scripts_and_programs_run_statements_that_end_with_their_call() {
         json!(["4611686018427387904", "hi", "25006", [1, true, { "a": [] }], { "a": "-0", "b": "0001-01-01 BC" }])
     );
 
-    tokio::select! {
-        reply = call(&cluster, 0, "web/endless") => panic!("{reply}"),
-        () = await_sessions(&server, "wait_event = 'PgSleep'", "1") => {}
-    }
+    // A client that leaves would not end the call, because a statement is an effect.
+    let endless = cluster.http.post(format!("{}/async-function/web/endless", cluster.members[0].gateway()));
+    let accepted: Value = endless.send().await.unwrap().json().await.unwrap();
+    await_sessions(&server, "wait_event = 'PgSleep'", "1").await;
+    cluster.onrush(0, &["queue", "cancel", accepted["id"].as_str().unwrap()]).await.success();
     await_sessions(&server, "state = 'active'", "0").await;
 
     let api = cluster.members[0].api();
