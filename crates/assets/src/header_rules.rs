@@ -131,7 +131,7 @@ impl HeaderRule {
         if expanded == template {
             return value.clone();
         }
-        HeaderValue::from_str(&expanded).unwrap_or_else(|_| value.clone())
+        HeaderValue::from_bytes(expanded.as_bytes()).unwrap_or_else(|_| value.clone())
     }
 }
 

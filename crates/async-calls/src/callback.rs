@@ -138,7 +138,7 @@ impl CallbackClient {
             ("webhook-signature", signatures.join(" ")),
         ];
         for (name, value) in values {
-            if let Ok(value) = HeaderValue::from_str(&value) {
+            if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
                 headers.insert(name, value);
             }
         }

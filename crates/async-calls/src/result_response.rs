@@ -33,7 +33,7 @@ pub fn accepted_response(id: InvocationId, status_path: &str) -> Response<Body> 
     let id = Some(id.to_string());
     let location = Some(status_path.to_owned());
     for (name, text) in [(INVOCATION, id.clone()), (CALL_ID, id), (LOCATION, location), (START_TIME, started)] {
-        if let Some(value) = text.and_then(|text| HeaderValue::try_from(text).ok()) {
+        if let Some(value) = text.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()) {
             response.headers_mut().insert(name, value);
         }
     }

@@ -110,7 +110,9 @@ fn to_response(answer: WebhookResponse) -> Response<Body> {
         WebhookResponse::StandardChallenge(text) => {
             let mut response = Response::new(Body::empty());
             *response.status_mut() = StatusCode::NO_CONTENT;
-            response.headers_mut().extend(HeaderValue::try_from(text).ok().map(|value| (CHALLENGE_RESPONSE, value)));
+            response
+                .headers_mut()
+                .extend(HeaderValue::from_bytes(text.as_bytes()).ok().map(|value| (CHALLENGE_RESPONSE, value)));
             response
         }
     }

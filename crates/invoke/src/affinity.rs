@@ -111,7 +111,7 @@ impl SessionAffinity<'_> {
         if let Affinity::Header(name) = self.affinity
             && let Some(value) = headers.get_mut(name)
             && let Some((_, id)) = value.to_str().ok().and_then(split_tag)
-            && let Ok(id) = HeaderValue::from_str(id)
+            && let Ok(id) = HeaderValue::from_bytes(id.as_bytes())
         {
             *value = id;
         }
@@ -178,7 +178,11 @@ mod tests {
 
     fn parse(lines: &[&str]) -> HeaderMap {
         let pairs = lines.iter().map(|line| line.split_once(": ").unwrap());
-        pairs.map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap())).collect()
+        pairs
+            .map(|(name, value)| {
+                (name.parse::<HeaderName>().unwrap(), HeaderValue::from_bytes(value.as_bytes()).unwrap())
+            })
+            .collect()
     }
 
     /// The route of the request, what the function sees of it, and what the client sees of the response.

@@ -24,7 +24,7 @@ pub(crate) fn convert_headers(message: &Message) -> MessageHeaders {
     let mut headers = HeaderMap::new();
     for (name, values) in message.headers.iter().flat_map(|headers| headers.iter()) {
         let Ok(name) = HeaderName::from_bytes(name.to_string().as_bytes()) else { continue };
-        for value in values.iter().filter_map(|value| HeaderValue::from_str(value.as_str()).ok()) {
+        for value in values.iter().filter_map(|value| HeaderValue::from_bytes(value.as_str().as_bytes()).ok()) {
             headers.append(name.clone(), value);
         }
     }
@@ -34,7 +34,7 @@ pub(crate) fn convert_headers(message: &Message) -> MessageHeaders {
     for name in [CONTENT_LENGTH, HOST, TRAILER] {
         headers.remove(name);
     }
-    if let Ok(subject) = HeaderValue::from_str(message.subject.as_str()) {
+    if let Ok(subject) = HeaderValue::from_bytes(message.subject.as_str().as_bytes()) {
         headers.insert(SUBJECT, subject);
     }
     MessageHeaders { headers, depth }

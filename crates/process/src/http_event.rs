@@ -198,7 +198,7 @@ fn append_values(headers: &mut HeaderMap, name: &HeaderName, values: &Value) -> 
         }
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let invalid = |_| format!("has a line break or another control character in the header {name}; remove it");
-        headers.append(name, HeaderValue::from_str(&text).map_err(invalid)?);
+        headers.append(name, HeaderValue::from_bytes(text.as_bytes()).map_err(invalid)?);
     }
     Ok(())
 }
@@ -259,7 +259,7 @@ mod tests {
 
     #[test]
     fn cookies_of_several_fields_and_with_other_letters_are_kept() {
-        let event = event(http::Request::get("/").header("cookie", "a=1").header("cookie", "city=Köln"), "");
+        let event = event(http::Request::get("/").header("cookie", "a=1").header("cookie", "city=Köln".as_bytes()), "");
         assert_eq!(
             (&event["cookies"], &event["headers"]["cookie"]),
             (&json!(["a=1", "city=Köln"]), &json!("a=1; city=Köln"))

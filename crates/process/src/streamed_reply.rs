@@ -132,7 +132,11 @@ pub(crate) fn parse_trailers(text: &[u8]) -> HeaderMap {
     let text = String::from_utf8_lossy(text);
     let lines = text.split("\r\n").filter_map(|line| line.split_once(": "));
     let lines = lines.take(http_event::MAX_HEADERS);
-    lines.filter_map(|(name, value)| Some((name.parse::<HeaderName>().ok()?, value.parse().ok()?))).collect()
+    lines
+        .filter_map(|(name, value)| {
+            Some((name.parse::<HeaderName>().ok()?, http::HeaderValue::from_bytes(value.as_bytes()).ok()?))
+        })
+        .collect()
 }
 
 /// The handler's error, if the trailers contain one.

@@ -90,7 +90,7 @@ pub(crate) fn json_response(document: &impl Serialize) -> Result<Response<Body>,
 
 /// Leaves out a value that is not valid in a header.
 pub(crate) fn set_header(headers: &mut HeaderMap, name: HeaderName, value: &str) {
-    if let Ok(value) = value.parse() {
+    if let Ok(value) = http::HeaderValue::from_bytes(value.as_bytes()) {
         headers.insert(name, value);
     }
 }

@@ -361,6 +361,7 @@ pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
 fn parse_header(text: &str) -> Result<(http::HeaderName, http::HeaderValue), String> {
     let (name, value) = text.split_once(':').ok_or("expected NAME:VALUE")?;
     let name = name.trim().parse().map_err(|_| format!("{name:?} is not a header name"))?;
-    let value = value.trim().parse().map_err(|_| format!("{value:?} has characters that headers cannot have"))?;
+    let value = http::HeaderValue::from_bytes(value.trim().as_bytes())
+        .map_err(|_| format!("{value:?} has characters that headers cannot have"))?;
     Ok((name, value))
 }

@@ -101,7 +101,8 @@ fn build_edits(side: &str, settings: EditSettings, errors: &mut Vec<FieldError>)
     let add = settings.add.into_iter().filter_map(|(text, values)| Some((name("add", &text)?, values.into_vec())));
     let add: Vec<_> =
         add.flat_map(|(name, values)| values.into_iter().map(move |value| (name.clone(), value))).collect();
-    let mut parse_value = |action: &str, name: HeaderName, text: String| match HeaderValue::try_from(&text) {
+    let mut parse_value = |action: &str, name: HeaderName, text: String| match HeaderValue::from_bytes(text.as_bytes())
+    {
         Ok(value) if text.len() <= MAX_VALUE_BYTES => Some((name, value)),
         _ => {
             errors.push(FieldError::new(

@@ -132,7 +132,7 @@ impl RedirectFilter {
             None => query.map(|query| format!("?{query}")).unwrap_or_default(),
         };
 
-        let location = HeaderValue::try_from(format!("{}/{path}{query}{}", self.origin, self.fragment))
+        let location = HeaderValue::from_bytes(format!("{}/{path}{query}{}", self.origin, self.fragment).as_bytes())
             .map_err(|_| InvokeError::refused(Code::BadRequest, "invalid path: it cannot be part of a redirect"))?;
         let mut response = Response::new(());
         *response.status_mut() = self.status;

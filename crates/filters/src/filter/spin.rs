@@ -105,7 +105,7 @@ fn constant_headers(full_route: &str, route: &str) -> Result<Vec<(HeaderName, He
     ];
     let mut headers = Vec::with_capacity(texts.len() + 1);
     for (name, text) in texts {
-        let value = HeaderValue::from_str(text)
+        let value = HeaderValue::from_bytes(text.as_bytes())
             .map_err(|_| vec![FieldError::new("route", "must not contain control characters")])?;
         headers.push((HeaderName::from_static(name), value));
     }
@@ -135,7 +135,7 @@ impl SpinFilter {
         let headers: Vec<_> = request_headers
             .into_iter()
             .chain(parameters)
-            .filter_map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?)))
+            .filter_map(|(name, value)| Some((name, HeaderValue::from_bytes(value.as_bytes()).ok()?)))
             .collect();
         parts.headers.extend(headers);
         parts.headers.extend(self.constant_headers.iter().cloned());

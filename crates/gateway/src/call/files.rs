@@ -74,7 +74,7 @@ fn add_final_slash(request: FileRequest<'_>) -> Option<Response<Body>> {
         return None;
     }
     let query = request.parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    let location = HeaderValue::try_from(format!("{prefix}/{query}")).ok()?;
+    let location = HeaderValue::from_bytes(format!("{prefix}/{query}").as_bytes()).ok()?;
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
     response.headers_mut().insert(LOCATION, location);

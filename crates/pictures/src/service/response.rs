@@ -75,6 +75,7 @@ fn add_vary_accept(headers: &mut HeaderMap) -> Result<(), InvokeError> {
 pub(super) fn redirect_to_source(source: &Url, authority: &Authority, headers: &HeaderMap) -> Option<Response<Body>> {
     let is_private = is_private(headers);
     let target = local_target(source, authority).filter(|target| !is_private && !target.path().starts_with("//"))?;
-    let response = Response::builder().status(StatusCode::TEMPORARY_REDIRECT).header(LOCATION, target.to_string());
+    let response =
+        Response::builder().status(StatusCode::TEMPORARY_REDIRECT).header(LOCATION, target.to_string().into_bytes());
     response.header(CACHE_CONTROL, "no-store").body(Body::empty()).ok()
 }
