@@ -47,6 +47,7 @@ pub(crate) struct ConnectionServer {
     discard_timeout: Duration,
     min_reply_progress: usize,
     max_resets: u32,
+    max_head_bytes: usize,
     refusal_log: RefusalLog,
     pub(crate) held_counts: Arc<HeldCounts>,
 }
@@ -54,12 +55,9 @@ pub(crate) struct ConnectionServer {
 impl ConnectionServer {
     pub(crate) fn new(config: &Config, request_tasks: TaskTracker) -> Self {
         let mut builder = auto::Builder::new(RequestExecutor(request_tasks));
+        let max_head_bytes = config.max_header_bytes.max(8_192);
         // `activity.rs` explains why hyper's header timeout is off.
-        builder
-            .http1()
-            .timer(TokioTimer::new())
-            .header_read_timeout(None)
-            .max_buf_size(config.max_header_bytes.max(8_192));
+        builder.http1().timer(TokioTimer::new()).header_read_timeout(None).max_buf_size(max_head_bytes);
         if config.max_headers != 100 {
             builder.http1().max_headers(config.max_headers);
         }
@@ -90,6 +88,7 @@ impl ConnectionServer {
             discard_timeout: config.discard_timeout,
             min_reply_progress,
             max_resets: config.http2_max_resets,
+            max_head_bytes,
             refusal_log: RefusalLog::new(),
             held_counts: Arc::default(),
         }
@@ -127,7 +126,7 @@ impl ConnectionServer {
         B::Error: Into<BoxError>,
     {
         let stream = DetachableStream::new(stream, Arc::clone(&activity), self.timeouts.write);
-        let stream = TokioIo::new(MonitoredStream::new(stream, Arc::clone(&activity)));
+        let stream = TokioIo::new(MonitoredStream::new(stream, Arc::clone(&activity), self.max_head_bytes));
         let service =
             MonitoredService { inner: service, activity: Arc::clone(&activity), discard_timeout: self.discard_timeout };
         let mut connection = pin!(self.builder.serve_connection_with_upgrades(stream, service));

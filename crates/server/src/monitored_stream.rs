@@ -41,6 +41,9 @@ pub(crate) struct MonitoredStream<T> {
     discard: Option<DiscardState>,
     /// What is left to send of the response to a malformed head.
     refusal: Option<Bytes>,
+    max_head_bytes: usize,
+    /// How much more may be read before a head that began after the last write is at its limit.
+    head_bytes_left: usize,
 }
 
 /// Reads and discards what the peer still sends after the last reply, such as a refused request body. If the socket
@@ -51,11 +54,21 @@ struct DiscardState {
 }
 
 impl<T> MonitoredStream<T> {
-    pub(crate) const fn new(inner: T, activity: Arc<ConnectionActivity>) -> Self {
-        Self { inner, detection: ProtocolDetection::PrefaceMatched(0), activity, discard: None, refusal: None }
+    pub(crate) const fn new(inner: T, activity: Arc<ConnectionActivity>, max_head_bytes: usize) -> Self {
+        let detection = ProtocolDetection::PrefaceMatched(0);
+        Self {
+            inner,
+            detection,
+            activity,
+            discard: None,
+            refusal: None,
+            max_head_bytes,
+            head_bytes_left: max_head_bytes,
+        }
     }
 
     fn record_read(&mut self, bytes: &[u8]) {
+        self.head_bytes_left = self.head_bytes_left.saturating_sub(bytes.len());
         if let ProtocolDetection::PrefaceMatched(matched) = self.detection {
             let rest = &HTTP2_PREFACE[matched..];
             let compared = rest.len().min(bytes.len());
@@ -73,7 +86,8 @@ impl<T> MonitoredStream<T> {
         }
     }
 
-    fn record_write<R>(&self, result: Poll<io::Result<R>>) -> Poll<io::Result<R>> {
+    fn record_write<R>(&mut self, result: Poll<io::Result<R>>) -> Poll<io::Result<R>> {
+        self.head_bytes_left = self.max_head_bytes;
         match &result {
             Poll::Ready(_) => self.activity.record_write(),
             Poll::Pending => self.activity.record_blocked_write(),
@@ -86,7 +100,16 @@ impl<T: AsyncRead + Unpin> AsyncRead for MonitoredStream<T> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         let before = buffer.filled().len();
-        let result = Pin::new(&mut this.inner).poll_read(cx, buffer);
+        // hyper checks its limit only between reads, so a read must not cross it.
+        let result = if (1..buffer.remaining()).contains(&this.head_bytes_left) {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(this.head_bytes_left));
+            let result = Pin::new(&mut this.inner).poll_read(cx, &mut part);
+            let length = part.filled().len();
+            buffer.advance(length);
+            result
+        } else {
+            Pin::new(&mut this.inner).poll_read(cx, buffer)
+        };
         this.record_read(&buffer.filled()[before..]);
         result
     }
@@ -211,7 +234,7 @@ mod tests {
     async fn verdict_after(reads: &[&[u8]]) -> TimeoutVerdict {
         let activity = new_activity();
         let (mut peer, own) = tokio::io::duplex(64);
-        let mut stream = MonitoredStream::new(own, Arc::clone(&activity));
+        let mut stream = MonitoredStream::new(own, Arc::clone(&activity), usize::MAX);
         for bytes in reads {
             peer.write_all(bytes).await.unwrap();
             stream.read_exact(&mut vec![0; bytes.len()]).await.unwrap();
@@ -233,11 +256,11 @@ mod tests {
     async fn a_close_discards_what_still_arrives_until_the_timeout() {
         let started = Instant::now();
         let (_idle_peer, own) = tokio::io::duplex(64);
-        MonitoredStream::new(own, new_activity()).shutdown().await.unwrap();
+        MonitoredStream::new(own, new_activity(), usize::MAX).shutdown().await.unwrap();
         assert_eq!(started.elapsed(), Duration::ZERO, "an idle connection is closed at once");
 
         let (mut peer, own) = tokio::io::duplex(64);
-        let mut stream = MonitoredStream::new(own, new_activity());
+        let mut stream = MonitoredStream::new(own, new_activity(), usize::MAX);
         peer.write_all(b"rest of a body").await.unwrap();
         let (sent, closed) = tokio::join!(peer.write_all(&[0; 4_096]), stream.shutdown());
         sent.unwrap();
@@ -250,7 +273,7 @@ mod tests {
         let activity = new_activity();
         activity.start_request();
         let (_peer, own) = tokio::io::duplex(8);
-        let mut stream = MonitoredStream::new(own, Arc::clone(&activity));
+        let mut stream = MonitoredStream::new(own, Arc::clone(&activity), usize::MAX);
         let blocked = tokio::time::timeout(Duration::from_secs(31), stream.write_all(&[0; 64])).await;
         assert!(blocked.is_err());
         assert_matches!(activity.check_timeouts(Instant::now(), TIMEOUTS), TimeoutVerdict::Abort(_));
