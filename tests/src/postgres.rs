@@ -93,6 +93,7 @@ impl Postgres {
 
     /// Starts Debian's PgBouncer in transaction mode. Returns its URL for the database `app`, before it listens.
     pub fn start_pgbouncer(&mut self) -> String {
+        self.stop_pgbouncer();
         let port = Port::reserve();
         let (own, server) = (port.number(), self.port());
         let settings = format!(
@@ -103,7 +104,20 @@ impl Postgres {
         let file = self.write_file("pgbouncer.ini", &settings);
         let process = self.command("/usr/sbin/pgbouncer").arg("--quiet").arg(file).spawn();
         self.pgbouncer = Some((process.expect("the package pgbouncer is installed"), port));
+
+        let started = Instant::now();
+        while std::net::TcpStream::connect(("127.0.0.1", own)).is_err() {
+            assert!(started.elapsed() < START_TIMEOUT, "pgbouncer does not listen");
+            std::thread::sleep(Duration::from_millis(20));
+        }
         format!("postgres://app@127.0.0.1:{own}/app")
+    }
+
+    fn stop_pgbouncer(&mut self) {
+        if let Some((mut process, _)) = self.pgbouncer.take() {
+            process.kill().ok();
+            process.wait().ok();
+        }
     }
 
     /// Ends all sessions and the server, as an operator would.
@@ -150,10 +164,7 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        if let Some((process, _)) = &mut self.pgbouncer {
-            process.kill().ok();
-            process.wait().ok();
-        }
+        self.stop_pgbouncer();
         self.stop_in_mode("immediate");
     }
 }
