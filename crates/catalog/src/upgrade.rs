@@ -14,6 +14,10 @@ impl Command {
         match self {
             Self::Requested(request) => request.command.required_version().max(Feature::RequestReceipts.since()),
             Self::SetLevel { level, .. } => *level,
+            Self::PutFunction { spec, .. } if spec.process.read_only_image => Feature::ReadOnlyImages.since(),
+            Self::ApplyRelease(plan) if plan.content.functions.values().any(|spec| spec.process.read_only_image) => {
+                Feature::ReadOnlyImages.since()
+            }
             Self::FormCluster { .. }
             | Self::AllocateNode { .. }
             | Self::UpdateNode { .. }

@@ -259,11 +259,9 @@ impl FunctionSettings {
             init: self.init.unwrap_or(true),
             container: self.container,
             scratch: Some(self.scratch).filter(|paths| !paths.is_empty()),
-            read_only_image: false,
             before_release: self.before_release,
             managed: runtime.managed(),
-            image: None,
-            dependencies: None,
+            ..ProcessSpec::default()
         };
         process.http |= process.implies_http();
 
