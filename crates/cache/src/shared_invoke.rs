@@ -314,7 +314,6 @@ struct CacheQuery<'a> {
     request_control: &'a CacheControl,
 }
 
-#[expect(clippy::large_enum_variant, reason = "a box would cost each hit an allocation")]
 enum CacheOutcome {
     Hit(Reply),
     /// The function has to be asked; `stale` is what can be validated.

@@ -160,7 +160,7 @@ pub(crate) fn encode_metadata(info: &NodeInfo, left: bool) -> Vec<(String, Strin
     pairs.push((BEHIND_AT, info.behind_at.map(|revision| revision.0.to_string()).unwrap_or_default()));
     pairs.extend(info.zone.clone().map(|zone| (ZONE, zone)));
     let lacks: Vec<_> = info.lacks.iter().map(|layer| layer.name()).collect();
-    pairs.extend(Some((LACKS, lacks.join(","))).filter(|_| !lacks.is_empty()));
+    pairs.extend((!lacks.is_empty()).then(|| (LACKS, lacks.join(","))));
     pairs.push((STATE, encode_state(info, left)));
     pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

@@ -1,7 +1,6 @@
 //! Builds a node from its components, starts and stops them in order, and owns their tasks.
 //!
-//! Knows: the constructor of every component, the settings, the order of starting and stopping.
-//! Does not know: how a component works inside.
+//! Knows: each component's constructor, the settings, the order of starts and stops. Does not know: their insides.
 mod acme; // certificates for the hosts of routes
 mod address_book; // the addresses of peers
 mod advertise; // finds the addresses that other nodes use for this one

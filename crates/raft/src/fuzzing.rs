@@ -69,7 +69,7 @@ pub fn check_snapshot<S: StateMachine + PartialEq>(input: &[u8]) {
 pub fn check_disk<S: StateMachine>(rows: &[StoredRow], input: &[u8]) {
     let disk = MemoryDisk::new();
     let mut rows = rows.to_vec();
-    for change in input.chunks_exact(4) {
+    for change in input.as_chunks::<4>().0 {
         let selected = usize::from(change[0]) % rows.len();
         let can_remove = rows.len() > 1;
         let (_, key, row) = &mut rows[selected];

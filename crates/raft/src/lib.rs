@@ -7,6 +7,7 @@
 //! Nothing is global: a node runs any number of groups, each with an id that travels in its messages, a directory and
 //! settings of its own. The path of a group: [`storage::open`] → [`RaftGroup::start`] → [`GroupRegistry::add`], whose
 //! services are served → [`RaftGroup::run`] until it stops → [`RaftGroup::shutdown`].
+#![expect(clippy::result_large_err, reason = "openraft defines the errors of its storage and its requests")]
 mod append_timeout; // how long an append may take
 mod batch_collector; // which proposals share an entry
 mod campaign_block; // reasons not to campaign

@@ -48,11 +48,7 @@ pub use self::{
     database::{DatabaseName, DatabaseSpec},
     digest::{Digest, ParseDigestError},
     egress::EgressRule,
-    function::{
-        Affinity, ArtifactRef, AsyncPolicy, CallDestination, FlowLimits, FunctionSettings, FunctionSpec, ImageRef,
-        Language, Limits, ManagedRuntime, PartIndex, Pictures, ProcessSpec, QueueLimits, RuntimeKind, RuntimeName,
-        ScriptEngine, SpecProblem, WarmUpRequest,
-    },
+    function::*,
     id::{ClusterId, InvocationId, NodeId, ReleaseNumber, RequestId, Revision, VersionNumber},
     isolation::IsolationLayer,
     label::{Label, LabelError},

@@ -216,13 +216,13 @@ impl RollingLog {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(self.path(0))?;
         let mut bytes = file.metadata()?.len();
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if bytes > 0 {
             file.read_exact_at(&mut last, bytes - 1)?;
         } else {
             sync_dir(&self.folder)?;
         }
-        if last != [b'\n'] {
+        if last != *b"\n" {
             // An incomplete line, from a full disk or a crash. The next record begins on a new line.
             file.write_all(b"\n")?;
             bytes += 1;

@@ -70,7 +70,7 @@ pub(super) async fn run(context: &CommandContext, args: &DashboardArgs) -> Resul
         open_browser(&format!("{origin}{launch_path}"));
     }
 
-    let tunnel = Tunnel { client, prefix, launch_path: Mutex::new(Some(launch_path).filter(|_| !args.no_open)) };
+    let tunnel = Tunnel { client, prefix, launch_path: Mutex::new((!args.no_open).then_some(launch_path)) };
     let routes = Router::new().fallback(answer).with_state(Arc::new(tunnel));
     tokio::select! {
         _ = server.into_any().serve_router(routes, CancellationToken::new()) => Ok(()),

@@ -46,7 +46,7 @@ impl Watermark {
         let mut bytes = [0; USED_BYTES];
         bytes[..4].copy_from_slice(&MAGIC);
         bytes[8..12].copy_from_slice(&(VERSION << 8 | flags).to_le_bytes());
-        for (field, number) in bytes[12..60].chunks_exact_mut(8).zip(numbers) {
+        for (field, number) in bytes[12..60].as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
             field.copy_from_slice(&number.to_le_bytes());
         }
         let crc = crc_fast::crc32_iscsi(&bytes[8..]);

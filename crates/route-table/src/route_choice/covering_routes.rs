@@ -160,7 +160,7 @@ impl RoutedRequest<'_> {
         let normal = RouteSpec::normal_path(self.function_path);
         let patterns = self.route.function_patterns.iter().filter(|pattern| pattern.matches_exactly(&normal));
         let path = match patterns.map(|pattern| pattern.rank.as_slice()).max() {
-            Some(rank) => Some(rank).filter(|_| reading.is_alias)?,
+            Some(rank) => reading.is_alias.then_some(rank)?,
             // The results of a regular expression are not known in advance.
             None => &[Specificity::Rest],
         };
