@@ -173,7 +173,7 @@ async fn count_size_and_time_of_requests_are_limited() {
         ("/large", "HttpResponseBodySize"),
         ("/long-head", "HttpResponseHeaderSectionSize"),
         ("/silent", "HttpResponseTimeout"),
-        ("/half", "ConnectionReadTimeout"),
+        ("/half", "ConnectionTerminated"),
     ] {
         let answer = guest.text(&format!("/fetch?http://localhost:{}{path}", server.port)).await;
         assert!(answer.contains(expected), "{path}: {answer}");
