@@ -69,7 +69,8 @@ impl ObservedObjects {
         Arc::new(Self { objects, queue, clock, depth: 0 })
     }
 
-    /// The triggers for a change of an object. They come from a current catalog: a missed event is never made up for.
+    /// Finds the triggers for a change of an object. The catalog must be current, because a missed event is not sent
+    /// later.
     async fn find_triggers(&self, name: &ObjectName, change: ObjectChange) -> Result<Vec<EventSink>, StoreError> {
         let catalog = self.queue.current_catalog().await.map_err(|error| StoreError::new(error.code, error.why))?;
         let is_wanted = |source: &TriggerSource| match source {

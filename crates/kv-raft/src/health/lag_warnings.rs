@@ -126,6 +126,6 @@ mod tests {
             findings(&[following(), ReplicaReport { slow_write_ms: Some(1_200), ..following() }]),
             ["n3 delays writes in catalog, since it has a slow disk, on which a write takes 1200 ms or more"]
         );
-        assert_eq!(findings(&[following(), ReplicaReport::default()]), Vec::<String>::new(), "an election is no lag");
+        assert_eq!(findings(&[following(), ReplicaReport::default()]), Vec::<String>::new(), "during an election");
     }
 }
