@@ -49,7 +49,7 @@ all_names() {
   done
 }
 
-# digest_of NAME: one digest of a guest's source and of its component in "prebuilt". NAME.digest keeps it.
+# digest_of NAME: one digest of a guest's source and of its component in "prebuilt". NAME.digest starts with it.
 digest_of() (
   cd "$(folder_of "$1")"
   folders=(.)
@@ -66,9 +66,36 @@ digest_of() (
 
 digest_file_of() { echo "$(dirname "$(folder_of "$1")")/prebuilt/$1.digest"; }
 
+# linker_versions PATH: the versions of the linker for components and of the LLD that it runs, the first one in PATH.
+linker_versions() {
+  local dir dirs
+  env PATH="$1" wasm-component-ld --version
+  IFS=: read -ra dirs <<<"$1"
+  for dir in "${dirs[@]}"; do
+    if [[ -f $dir/wasm-ld ]]; then "$dir/wasm-ld" --version; return; fi
+    if [[ -f $dir/rust-lld ]]; then "$dir/rust-lld" -flavor wasm --version; return; fi
+  done
+}
+
+# compilers_of NAME: the versions of the compilers and linkers that build a guest with the present PATH, one a line.
+compilers_of() (
+  cd "$(folder_of "$1")"
+  if [[ -f Cargo.toml ]]; then
+    rustc=${RUSTC:-rustc}
+    "$rustc" --version
+    clang=$(sed -n 's/^CC_.* value = "\([^"]*\)".*/\1/p' .cargo/config.toml 2>/dev/null) || true
+    # Rust looks for a linker among its own tools first.
+    linkers=$(dirname "$("$rustc" --print target-libdir)")/bin:$PATH
+  else
+    clang=clang linkers=$PATH
+  fi
+  [[ -z $clang ]] || "$clang" --version | sed -n 1p
+  linker_versions "$linkers"
+)
+
 # report_built NAME FOLDER
 report_built() {
-  [[ -n $out ]] || digest_of "$1" >"$(digest_file_of "$1")"
+  [[ -n $out ]] || { digest_of "$1"; compilers_of "$1"; } >"$(digest_file_of "$1")"
   say "$2/$1.wasm: $(stat -c %s "$2/$1.wasm") bytes"
 }
 
@@ -78,7 +105,7 @@ if [[ -n $check ]]; then
   outdated=()
   for name in "${names[@]}"; do
     folder_of "$name" >/dev/null
-    digest_of "$name" | cmp -s - "$(digest_file_of "$name")" || outdated+=("$name")
+    digest_of "$name" | cmp -s - <(head -1 "$(digest_file_of "$name")") || outdated+=("$name")
   done
   ((${#outdated[@]} == 0)) || die "changed since they were built: run './x guests ${outdated[*]}' and commit the result"
   say "${#names[@]} components match their sources"
@@ -109,7 +136,7 @@ if command -v rustc >/dev/null && [[ -d $(rustc --print sysroot)/lib/rustlib/was
 elif [[ -x /usr/bin/cargo && -d /usr/lib/wasm32-wasi ]] && [[ -d $(/usr/bin/rustc --print sysroot)/lib/rustlib/src/rust/library ]]; then
   say "using $(/usr/bin/rustc --version) of Debian; the standard library is compiled too"
   linker
-  cargo=(/usr/bin/cargo) extra=(-Zbuild-std=std,panic_abort)
+  cargo=(/usr/bin/cargo) extra=('-Zbuild-std=std,panic_abort')
   remap+=" -L native=/usr/lib/wasm32-wasi"
   export RUSTC=/usr/bin/rustc RUSTC_BOOTSTRAP=1
 else
@@ -149,5 +176,5 @@ for name in "${names[@]}"; do
   package=$(sed -n 's/^name = "\(.*\)"/\1/p' "$dir/Cargo.toml" | head -1)
   built=$target/$triple/release/${package//-/_}.wasm
   install -m 644 "$built" "$to/$name.wasm"
-  report_built "$name" "$to"
+  PATH=$path report_built "$name" "$to"
 done
