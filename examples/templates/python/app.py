@@ -3,9 +3,8 @@
 import sys
 
 from componentize_py_types import Err, Ok
-from wit_world import exports
-from wit_world.imports.streams import InputStream, OutputStream, StreamError_Closed
-from wit_world.imports.types import (
+from wit.exports.wasi import http_v0_2
+from wit.imports.wasi.http_v0_2.types import (
     Fields,
     IncomingRequest,
     Method_Post,
@@ -13,11 +12,13 @@ from wit_world.imports.types import (
     OutgoingResponse,
     ResponseOutparam,
 )
+from wit.imports.wasi.io_v0_2.streams import InputStream, OutputStream, StreamError_Closed
 
 # Everything up here runs once, when the component is built.
 
 
-class IncomingHandler(exports.IncomingHandler):
+@http_v0_2.incoming_handler.guest
+class IncomingHandler(http_v0_2.IncomingHandler):
     def handle(self, request: IncomingRequest, response_out: ResponseOutparam) -> None:
         headers = Fields.from_list([("content-type", b"text/plain; charset=utf-8")])
         response = OutgoingResponse(headers)
