@@ -23,6 +23,8 @@ mod misused_http;
 mod object_program;
 #[path = "wasm/outgoing.rs"]
 mod outgoing;
+#[path = "wasm/released_guests.rs"]
+mod released_guests;
 #[path = "wasm/reuse.rs"]
 mod reuse;
 #[path = "wasm/spin.rs"]
