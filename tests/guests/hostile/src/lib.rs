@@ -198,6 +198,7 @@ fn answered(response: FutureIncomingResponse) -> String {
 }
 
 /// Until the stack is full.
+#[allow(unconditional_recursion, reason = "the test expects a trap")]
 fn recurse(depth: u64) -> u64 {
     let local = std::hint::black_box([depth; 64]);
     std::hint::black_box(recurse(depth + 1)) + local[63]
