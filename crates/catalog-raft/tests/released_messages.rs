@@ -116,6 +116,7 @@ fn open_storage() -> CatalogStorage {
 #[tokio::test]
 async fn an_old_follower_votes_and_replicates() {
     let mut storage = open_storage();
+    storage.save_vote(1);
     storage.commit_membership(1, vec![[1, OLD_MEMBER].into()], [].into());
     let old_member = OldMember::default();
     let group = start_node(storage, &old_member).await;

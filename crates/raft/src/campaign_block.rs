@@ -34,8 +34,9 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// Until the result is dropped, and a little longer for the leader's next attempt.
     ///
-    /// openraft sends no heartbeats beside a snapshot. The recipient would campaign, and its higher term would end the
-    /// leader's term together with the transfer, again and again.
+    /// A leader of the previous release sends no heartbeats beside a snapshot, and those of others queue behind it on a
+    /// slow link. The recipient would campaign, and its higher term would end the leader's term together with the
+    /// transfer, again and again.
     pub(crate) fn block_campaigns_for_snapshot(&self) -> oneshot::Sender<()> {
         let block = self.block_campaigns();
         let receiving = Arc::clone(&self.receiving);

@@ -44,7 +44,7 @@ impl CatchUp {
 impl<S: StateMachine> RaftGroup<S> {
     /// The members that lack only few entries, and only recent ones: a short log may consist of large entries. Empty
     /// unless this node leads.
-    pub(crate) fn find_caught_up(&self, metrics: &RaftMetrics) -> BTreeSet<NodeId> {
+    pub(crate) fn find_caught_up(&self, metrics: &RaftMetrics<S>) -> BTreeSet<NodeId> {
         let Some(followers) = &metrics.replication else { return BTreeSet::new() };
         let applied = metrics.last_applied.map_or(0, |id| id.index);
         let earlier = self.catch_up.applied.lock().sample(applied, self.config.membership_interval * CAUGHT_UP_ROUNDS);

@@ -121,8 +121,8 @@ impl GroupConfig {
         rules.into_iter().filter(|(holds, _)| !holds).map(|(_, problem)| problem.to_owned()).collect()
     }
 
-    /// A node's own part of the election timeouts, in milliseconds. openraft draws a timeout once per process, so two
-    /// equal ones would collide in every election.
+    /// A node's own part of the election timeouts, in milliseconds. A follower waits for the lease, which is the end of
+    /// its part, and then for a timeout, so the whole range would delay each election.
     fn election_timeout(&self, node: NodeId) -> Range<u64> {
         let min = to_millis(self.election_min);
         let max = to_millis(self.election_max);
@@ -159,6 +159,11 @@ impl GroupConfig {
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             // The group cuts the log itself.
             max_in_snapshot_log_to_keep: u64::MAX,
+            // Nodes of the previous release know neither pre-votes nor transfers, so the group hands over itself.
+            enable_pre_vote: Some(false),
+            removed_leader_step_down: openraft::StepDownPolicy::Never,
+            // A former leader that campaigned at its start would end the term of its successor.
+            enable_leader_restore: Some(false),
             ..openraft::Config::default()
         }
     }

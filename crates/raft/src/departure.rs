@@ -8,6 +8,7 @@
 use std::{fmt, str::FromStr};
 
 use onrush_types::NodeId;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
@@ -54,7 +55,7 @@ impl FromStr for Departure {
     fn from_str(text: &str) -> Result<Self, String> {
         let numbers: Result<Vec<u64>, _> = text.split_whitespace().map(str::parse).collect();
         match numbers.as_deref() {
-            Ok(&[term, node, index]) => Ok(Self(LogId::new(LeaderId::new(term, node), index))),
+            Ok(&[term, node, index]) => Ok(Self(LogId::new(LeaderId { term, node_id: node }, index))),
             Ok(_) | Err(_) => Err(format!("invalid departure {text:?}: expected TERM NODE INDEX")),
         }
     }
@@ -89,12 +90,12 @@ impl<S: StateMachine> RaftGroup<S> {
     pub(crate) async fn read_members_as_leader(&self) -> Result<MembersReply, ReadIndexFailure> {
         let index = self.read_index_as_leader().await?;
         let mut metrics = self.raft.metrics();
-        let is_committed = |metrics: &crate::raft_types::RaftMetrics| {
+        let is_committed = |metrics: &crate::raft_types::RaftMetrics<S>| {
             metrics.last_applied.is_some_and(|applied| applied.index >= index)
                 && metrics.last_applied >= *metrics.membership_config.log_id()
         };
         let deadline = Instant::now() + self.config.forward_timeout;
-        let Ok(Ok(metrics)) = tokio::time::timeout_at(deadline, metrics.wait_for(is_committed)).await else {
+        let Ok(Ok(metrics)) = tokio::time::timeout_at(deadline, metrics.wait_until(is_committed)).await else {
             return Err(ReadIndexFailure::Unconfirmed("the membership is changing".to_owned()));
         };
         let nodes = metrics.membership_config.nodes().map(|(id, _)| *id).collect();
@@ -114,7 +115,10 @@ mod tests {
 
         let raised = departure.raise(LogPosition::default());
         assert_eq!(raised, LogPosition { vote: Some(Vote::new_committed(5, 2)), last_log: Some(departure.0) });
-        let later = LogPosition { vote: Some(Vote::new(6, 1)), last_log: Some(LogId::new(LeaderId::new(5, 2), 91)) };
+        let later = LogPosition {
+            vote: Some(Vote::new(6, 1)),
+            last_log: Some(LogId::new(LeaderId { term: 5, node_id: 2 }, 91)),
+        };
         assert_eq!(departure.raise(later), later);
     }
 }

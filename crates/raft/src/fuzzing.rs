@@ -7,7 +7,8 @@ use prost::Message as _;
 
 use crate::{
     StateMachine, messages,
-    raft_types::{AppendReply, AppendRequest, LogId, SnapshotMeta, Vote, VoteReply, VoteRequest},
+    peer_messages::{read_append_result, write_append_result},
+    raft_types::{AppendRequest, LogId, SnapshotMeta, Vote, VoteReply, VoteRequest},
     records::{ProtobufRecord, read_snapshot_meta, write_snapshot_meta},
     storage::{
         SnapshotFile, Storage, StorageConfig, Table,
@@ -25,9 +26,15 @@ pub fn check_message<S: StateMachine>(input: &[u8]) {
     let Some((selector, bytes)) = input.split_first() else { return };
     match selector % 5 {
         0 => check_record::<AppendRequest<S>>(bytes),
-        1 => check_record::<AppendReply>(bytes),
-        2 => check_record::<VoteRequest>(bytes),
-        3 => check_record::<VoteReply>(bytes),
+        1 => {
+            let vote = Vote::new(1, 1);
+            let request = AppendRequest::<S> { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+            let Ok(reply) = messages::AppendReply::decode(bytes) else { return };
+            let Ok(result) = read_append_result(reply, &request) else { return };
+            assert_eq!(Some(write_append_result(&result)), reply.result);
+        }
+        2 => check_record::<VoteRequest<S>>(bytes),
+        3 => check_record::<VoteReply<S>>(bytes),
         _ => {
             let Ok(Ok(meta)) = messages::SnapshotMeta::decode(bytes).map(read_snapshot_meta) else { return };
             assert_eq!(read_snapshot_meta(write_snapshot_meta(&meta)), Ok(meta));
@@ -123,11 +130,12 @@ pub fn messages<S: StateMachine>(commands: Vec<S::Command>) -> Vec<Vec<u8>> {
     let entries = storage.log_entries();
     let append = AppendRequest::<S> { vote, prev_log_id: None, entries, leader_commit: last };
     let meta = SnapshotMeta { last_log_id: last, ..SnapshotMeta::default() };
+    let result = Some(messages::append_reply::Result::HigherVote(vote.to_message()));
     let encoded = [
         append.to_message().encode_to_vec(),
-        AppendReply::HigherVote(vote).to_message().encode_to_vec(),
-        VoteRequest::new(vote, last).to_message().encode_to_vec(),
-        VoteReply::new(vote, last, true).to_message().encode_to_vec(),
+        messages::AppendReply { result, leader_unreachable: false }.encode_to_vec(),
+        VoteRequest::<S>::new(vote, last).to_message().encode_to_vec(),
+        VoteReply::<S>::new(vote, last, true).to_message().encode_to_vec(),
         write_snapshot_meta(&meta).encode_to_vec(),
     ];
     (0_u8..).zip(encoded).map(|(selector, bytes)| [vec![selector], bytes].concat()).collect()

@@ -1,7 +1,7 @@
 //! One Raft group on this node.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, AtomicUsize},
@@ -10,8 +10,8 @@ use std::{
 
 use onrush_types::NodeId;
 use openraft::{
-    EmptyNode,
-    error::{InitializeError, RaftError},
+    async_runtime::WatchReceiver as _,
+    errors::{InitializeError, RaftError},
 };
 use tokio::{
     sync::{Semaphore, watch},
@@ -20,7 +20,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    Departure, GroupConfig, GroupError, PeerNetwork, ReplicaProgress, RollbackDetector, StartError, StateMachine,
+    Departure, GroupConfig, GroupError, PeerNetwork, ReplicaProgress, StartError, StateMachine,
     campaign_block::CampaignBlocks,
     catch_up::CatchUp,
     lag::LagDetector,
@@ -34,9 +34,9 @@ use crate::{
     storage::{IoWorker, LogSize, RowStore, Storage, StoredSnapshot, TableStore, WriteLatency},
 };
 
-/// Capacity for appends from the leader that openraft has not taken yet. The leader sends one at a time, and again
-/// after a timeout.
-const MAX_PENDING_APPENDS: usize = 16;
+/// Capacity for appends from the leader that openraft has not taken yet. The leader sends one at a time, beside a
+/// heartbeat, and again after a timeout.
+pub(crate) const MAX_PENDING_APPENDS: u16 = 16;
 
 /// The id of a group, unique on its members. It travels in their messages.
 ///
@@ -105,6 +105,8 @@ pub struct RaftGroup<S: StateMachine> {
     /// Another member has reported that this node was removed. Its own state may never show it: it no longer gets the
     /// log.
     pub(crate) removed: watch::Sender<bool>,
+    /// Ends the calls to other members.
+    closed: CancellationToken,
     pub(crate) tasks: TaskTracker,
     /// Keeps the view readable after openraft has stopped.
     _view_sender: watch::Sender<Arc<S::View>>,
@@ -132,7 +134,7 @@ impl<S: StateMachine> RaftGroup<S> {
         let progress = ReplicaProgress { snapshot: snapshot.progress.clone(), ..ReplicaProgress::default() };
         let tables = state.tables();
         let clients = PeerClients::new(member, &config, Arc::clone(&network), view.clone(), bulk_worker);
-        let PeerClients { removed, reachability, promises, sent_snapshots, bulk_worker, .. } = clients.clone();
+        let PeerClients { removed, reachability, promises, sent_snapshots, bulk_worker, closed, .. } = clients.clone();
         promises.record_last_leader(position);
         let openraft_config = openraft::Config { enable_elect: departure.is_none(), ..config.openraft(member.node) };
         let openraft_config = openraft_config.validate().map_err(|error| StartError(error.to_string()))?;
@@ -163,13 +165,14 @@ impl<S: StateMachine> RaftGroup<S> {
             proposals: ProposalQueue::new(&config),
             stamper: OnceLock::new(),
             reads: ReadQueues::new(config.reads_in_flight),
-            pending_appends: Arc::new(Semaphore::new(MAX_PENDING_APPENDS)),
+            pending_appends: Arc::new(Semaphore::new(MAX_PENDING_APPENDS.into())),
             leader_contact: watch::Sender::new(None),
             voters: watch::Sender::default(),
             settled_voters: watch::Sender::default(),
             next_probe: AtomicUsize::default(),
             unsupported_version: watch::Sender::default(),
             removed,
+            closed,
             tasks: TaskTracker::new(),
             config,
             _view_sender: view_sender,
@@ -184,8 +187,7 @@ impl<S: StateMachine> RaftGroup<S> {
     /// # Errors
     /// openraft's.
     pub async fn initialize(&self) -> Result<(), StartError> {
-        let members = BTreeMap::from([(self.member.node.0, EmptyNode {})]);
-        match self.raft.initialize(members).await {
+        match self.raft.initialize(BTreeSet::from([self.member.node.0])).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
                 self.publish_voters();
                 Ok(())
@@ -209,6 +211,7 @@ impl<S: StateMachine> RaftGroup<S> {
             () = stop.cancelled() => Ok(()),
             why = self.wait_for_read_failure() => Err(GroupError::Stopped(why)),
             why = self.watch_metrics() => Err(GroupError::Stopped(why)),
+            why = self.watch_core() => Err(GroupError::Stopped(why)),
             why = self.limit_log() => Err(GroupError::Stopped(why)),
             never = self.watch_leader() => match never {},
             ended = &mut proposer => Err(GroupError::Stopped(format!("the proposer ended: {ended:?}"))),
@@ -221,6 +224,7 @@ impl<S: StateMachine> RaftGroup<S> {
         if let Err(error) = self.raft.shutdown().await {
             tracing::error!(group = self.member.group.0, %error, "openraft panicked during shutdown");
         }
+        self.closed.cancel();
         self.tasks.close();
         self.tasks.wait().await;
     }
@@ -262,11 +266,6 @@ impl<S: StateMachine> RaftGroup<S> {
         self.raft.trigger().snapshot().await.map_err(|fatal| GroupError::Stopped(fatal.to_string()))
     }
 
-    /// Compares what peers have on disk with what they have acknowledged.
-    pub fn rollback_detector(&self) -> RollbackDetector {
-        RollbackDetector { metrics: self.raft.metrics(), promises: Arc::clone(&self.promises) }
-    }
-
     /// Waits until the group has a version that this node does not support, and returns what to do about it.
     pub async fn wait_until_unsupported(&self) -> String {
         let mut unsupported = self.unsupported_version.subscribe();
@@ -284,7 +283,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// The last entry of this node's log.
     pub(crate) fn last_log(&self) -> Option<LogId> {
-        self.raft.data_metrics().borrow().last_log
+        self.raft.data_metrics().borrow_watched().last_log
     }
 
     async fn wait_for_read_failure(&self) -> String {
@@ -294,20 +293,29 @@ impl<S: StateMachine> RaftGroup<S> {
         why.unwrap_or_default()
     }
 
+    /// Records that openraft's core answers, which is silent while it has no work. Returns when it has stopped.
+    async fn watch_core(&self) -> String {
+        self.progress.log.start();
+        loop {
+            sleep(self.config.election_max).await;
+            if let Err(fatal) = self.raft.with_raft_state(|_| ()).await {
+                return fatal.to_string();
+            }
+            self.progress.log.advance();
+        }
+    }
+
     /// Publishes the voters, and permits campaigns once the log has reached the departure. Returns when openraft has
     /// stopped.
     async fn watch_metrics(&self) -> String {
         let mut metrics = self.raft.metrics();
         let mut awaited = self.departure.map(|departure| (departure, self.block_campaigns()));
         let mut known_membership = None;
-        self.progress.log.start();
         loop {
-            // The core publishes its metrics at least once for each tick.
-            self.progress.log.advance();
-            self.publish_voters();
-            let membership = Arc::clone(&metrics.borrow().membership_config);
+            let membership = Arc::clone(&metrics.borrow_watched().membership_config);
             if known_membership != *membership.log_id() {
                 known_membership = *membership.log_id();
+                self.publish_voters();
                 self.promises.retain_members(membership.membership());
             }
             drop(awaited.take_if(|(departure, _)| !departure.is_after_log(self.last_log())));

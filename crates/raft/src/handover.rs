@@ -1,14 +1,15 @@
-//! Leadership transfer (Ongaro's dissertation, 3.10), which openraft 0.9 lacks.
+//! Leadership transfer (Ongaro's dissertation, 3.10). openraft's own needs messages that the previous release
+//! does not know.
 //!
 //! The leader stops proposing and sending heartbeats, waits until its successor has the whole log, and asks it to
 //! campaign. A node refuses its vote while a leader's lease is valid. Among three voters the leader's own vote is
 //! enough; with more, the leader first lets the followers' leases run out. A refused campaign would start an ordinary
-//! election, which the same leader may win again and again. If the successor's build lacks the request, such an
-//! election follows from the missing heartbeats.
+//! election, which the same leader may win again and again.
 
 use std::sync::atomic::Ordering;
 
 use onrush_types::NodeId;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::timeout;
 
 use crate::{
@@ -44,24 +45,25 @@ impl<S: StateMachine> RaftGroup<S> {
         let _suspended = SuspendedLeader::new(self);
         let mut metrics = self.raft.metrics();
 
-        let has_whole_log = |metrics: &RaftMetrics| {
+        let has_whole_log = |metrics: &RaftMetrics<S>| {
             let matched = metrics.replication.as_ref().and_then(|followers| *followers.get(&successor.0)?);
             !metrics.state.is_leader() || matched.map(|id| id.index) >= metrics.last_log_index
         };
-        if timeout(self.config.election_max, metrics.wait_for(has_whole_log)).await.is_err() {
+        if timeout(self.config.election_max, metrics.wait_until(has_whole_log)).await.is_err() {
             return Err(format!("node {successor} lacks the end of the log"));
         }
 
         let election = async {
             if self.needs_votes_of_followers() {
-                let leases = timeout(self.config.election_max, metrics.wait_for(|metrics| !metrics.state.is_leader()));
+                let leases =
+                    timeout(self.config.election_max, metrics.wait_until(|metrics| !metrics.state.is_leader()));
                 // An error means that the leases have run out.
                 drop(leases.await);
             }
-            if metrics.borrow().state.is_leader() {
+            if metrics.borrow_watched().state.is_leader() {
                 self.request_campaign(successor).await?;
             }
-            let stepped_down = metrics.wait_for(|metrics| !metrics.state.is_leader()).await;
+            let stepped_down = metrics.wait_until(|metrics| !metrics.state.is_leader()).await;
             stepped_down.map(drop).map_err(|_| "Raft has stopped".to_owned())
         };
         let elected = timeout(self.config.election_max * ELECTION_TIMEOUTS, election).await;

@@ -109,7 +109,12 @@ impl<S: StateMachine> RaftGroup<S> {
     /// [behind](Self::is_behind) yet.
     pub fn is_far_behind(&self) -> bool {
         let lag = self.leader_commit.load(Ordering::Relaxed).saturating_sub(self.applied_index());
-        Arc::strong_count(&self.receiving) > 1 || (lag > self.config.caught_up_lag && self.has_quorum())
+        self.is_receiving() || (lag > self.config.caught_up_lag && self.has_quorum())
+    }
+
+    /// Whether this replica is receiving the table of a snapshot.
+    pub fn is_receiving(&self) -> bool {
+        Arc::strong_count(&self.receiving) > 1
     }
 
     /// Whether the group has a leader that this replica does not hear or cannot reach.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use onrush_types::{NodeId, ReplicaReport, to_millis};
+use openraft::{Instant as _, async_runtime::WatchReceiver as _};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -19,7 +20,7 @@ use crate::{RaftGroup, StateMachine, raft_types::RaftMetrics};
 pub enum Leadership {
     /// The leader, recently confirmed by a quorum.
     Leader,
-    /// The leader by its own account, but not recently confirmed by a quorum. A restarted leader begins like this.
+    /// The leader by its own account, but not recently confirmed by a quorum.
     UnconfirmedLeader,
     /// A follower or learner of this leader.
     Follower(NodeId),
@@ -30,13 +31,13 @@ pub enum Leadership {
 }
 
 impl Leadership {
-    pub(crate) fn from_metrics(metrics: &RaftMetrics, quorum_timeout: Duration) -> Self {
+    pub(crate) fn from_metrics<S: StateMachine>(metrics: &RaftMetrics<S>, quorum_timeout: Duration) -> Self {
         if let Err(fatal) = &metrics.running_state {
             return Self::Stopped(fatal.to_string());
         }
         if metrics.state.is_leader() {
             let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
-            let since_quorum = metrics.millis_since_quorum_ack.map(Duration::from_millis);
+            let since_quorum = metrics.last_quorum_acked.map(|acked| acked.elapsed());
             let is_confirmed = since_quorum.is_some_and(|elapsed| elapsed < quorum_timeout);
             // A single voter is its own quorum and gets no acknowledgements.
             return if is_confirmed || voters == [metrics.id] { Self::Leader } else { Self::UnconfirmedLeader };
@@ -61,7 +62,7 @@ impl<S: StateMachine> RaftGroup<S> {
     /// This node's role, from openraft's latest metrics.
     pub fn leadership(&self) -> Leadership {
         // The borrow must end with this statement: openraft's core waits for it.
-        Leadership::from_metrics(&self.raft.metrics().borrow(), self.config.quorum_timeout())
+        Leadership::from_metrics(&self.raft.metrics().borrow_watched(), self.config.quorum_timeout())
     }
 
     /// The leader, as far as this node knows.
@@ -100,7 +101,7 @@ impl<S: StateMachine> RaftGroup<S> {
     /// Waits until this node has won an election. A quorum may not have confirmed that recently.
     pub async fn wait_until_elected(&self) {
         let mut role = self.raft.server_metrics();
-        let has_stopped = role.wait_for(|role| role.state.is_leader()).await.is_err();
+        let has_stopped = role.wait_until(|role| role.state.is_leader()).await.is_err();
         if has_stopped {
             std::future::pending::<()>().await;
         }
@@ -108,7 +109,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// The current term, which increases with each election.
     pub fn term(&self) -> u64 {
-        self.raft.metrics().borrow().current_term
+        self.raft.metrics().borrow_watched().current_term
     }
 
     /// The current voters; during a membership change, those that are in both sets. Notifies on every change.
@@ -123,7 +124,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// What this replica knows about its group.
     pub fn report(&self) -> ReplicaReport {
-        let metrics = self.raft.metrics().borrow().clone();
+        let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = &metrics.membership_config;
         let to_nodes = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
         ReplicaReport {
@@ -144,7 +145,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// Whether a node's vote counts, even if only until a membership change is complete.
     pub fn is_voter(&self, node: NodeId) -> bool {
-        self.raft.metrics().borrow().membership_config.voter_ids().any(|voter| voter == node.0)
+        self.raft.metrics().borrow_watched().membership_config.voter_ids().any(|voter| voter == node.0)
     }
 
     /// Waits until this node's vote no longer counts; false after `limit`. The old voters are needed until a
@@ -152,7 +153,7 @@ impl<S: StateMachine> RaftGroup<S> {
     pub async fn wait_until_not_voter(&self, limit: Duration) -> bool {
         let node = self.member.node.0;
         let mut metrics = self.raft.metrics();
-        let not_voter = metrics.wait_for(|metrics| metrics.membership_config.voter_ids().all(|voter| voter != node));
+        let not_voter = metrics.wait_until(|metrics| metrics.membership_config.voter_ids().all(|voter| voter != node));
         timeout(limit, not_voter).await.is_ok()
     }
 
@@ -166,7 +167,7 @@ impl<S: StateMachine> RaftGroup<S> {
     /// never decrease. `None` before the first vote.
     #[cfg(any(test, feature = "test-util"))]
     pub fn vote(&self) -> Option<crate::Vote> {
-        let vote = self.raft.metrics().borrow().vote;
+        let vote = self.raft.metrics().borrow_watched().vote;
         (vote.leader_id.term > 0).then_some(vote)
     }
 
@@ -201,7 +202,7 @@ impl<S: StateMachine> RaftGroup<S> {
     }
 
     pub(crate) fn publish_voters(&self) {
-        let membership = Arc::clone(&self.raft.metrics().borrow().membership_config);
+        let membership = Arc::clone(&self.raft.metrics().borrow_watched().membership_config);
         // During a change, both configurations must agree. Only members of both are certain to vote: to count new
         // voters early would call a cluster safe that still depends on its founder.
         let configs = membership.membership().get_joint_config();
@@ -252,39 +253,42 @@ mod tests {
     use std::assert_matches;
 
     use openraft::ServerState;
+    use openraft_rt_tokio::TokioInstant;
 
     use super::*;
+    use crate::counter::Counter;
 
-    fn leader(voters: &[u64], millis_since_quorum_ack: Option<u64>) -> RaftMetrics {
+    fn leader(voters: &[u64], millis_since_quorum_ack: Option<u64>) -> RaftMetrics<Counter> {
         let mut metrics = RaftMetrics::new_initial(1);
         metrics.state = ServerState::Leader;
         metrics.current_leader = Some(1);
-        metrics.millis_since_quorum_ack = millis_since_quorum_ack;
+        let acked = |millis| (TokioInstant::now() - Duration::from_millis(millis)).into();
+        metrics.last_quorum_acked = millis_since_quorum_ack.map(acked);
         let voters: BTreeSet<u64> = voters.iter().copied().collect();
-        let membership = openraft::Membership::new(vec![voters], None);
+        let membership = openraft::Membership::new_with_defaults(vec![voters], None);
         metrics.membership_config = Arc::new(openraft::StoredMembership::new(None, membership));
         metrics
     }
 
-    #[test]
-    fn a_leader_needs_a_recent_confirmation_by_a_quorum() {
-        let role = |metrics: &RaftMetrics| Leadership::from_metrics(metrics, Duration::from_millis(800));
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_needs_a_recent_confirmation_by_a_quorum() {
+        let role = |metrics: &RaftMetrics<Counter>| Leadership::from_metrics(metrics, Duration::from_millis(800));
         assert_eq!(role(&leader(&[1, 2, 3], Some(700))), Leadership::Leader);
         assert_eq!(role(&leader(&[1, 2, 3], Some(900))), Leadership::UnconfirmedLeader);
-        assert_eq!(role(&leader(&[1, 2, 3], None)), Leadership::UnconfirmedLeader, "restarted");
+        assert_eq!(role(&leader(&[1, 2, 3], None)), Leadership::UnconfirmedLeader, "just elected");
         assert_eq!(role(&leader(&[1], None)), Leadership::Leader, "its own quorum");
     }
 
     #[test]
     fn a_follower_names_its_leader_and_never_itself() {
-        let role = |metrics: &RaftMetrics| Leadership::from_metrics(metrics, Duration::ZERO);
+        let role = |metrics: &RaftMetrics<Counter>| Leadership::from_metrics(metrics, Duration::ZERO);
         let mut metrics = RaftMetrics::new_initial(1);
         assert_eq!(role(&metrics), Leadership::NoLeader);
         metrics.current_leader = Some(2);
         assert_eq!(role(&metrics), Leadership::Follower(NodeId(2)));
         metrics.current_leader = Some(1);
         assert_eq!(role(&metrics), Leadership::NoLeader);
-        metrics.running_state = Err(openraft::error::Fatal::Stopped);
+        metrics.running_state = Err(openraft::errors::Fatal::Stopped);
         assert_matches!(role(&metrics), Leadership::Stopped(_));
     }
 }

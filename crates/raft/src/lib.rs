@@ -7,8 +7,6 @@
 //! Nothing is global: a node runs any number of groups, each with an id that travels in its messages, a directory and
 //! settings of its own. The path of a group: [`storage::open`] → [`RaftGroup::start`] → [`GroupRegistry::add`], whose
 //! services are served → [`RaftGroup::run`] until it stops → [`RaftGroup::shutdown`].
-#![expect(clippy::result_large_err, reason = "openraft defines the errors of its storage and its requests")]
-mod append_timeout; // how long an append may take
 mod batch_collector; // which proposals share an entry
 mod campaign_block; // reasons not to campaign
 mod catch_up; // which members have the log
@@ -44,7 +42,6 @@ mod reachability; // a leader that its followers cannot reach
 mod records; // messages to and from openraft's types: what is also stored
 mod replica_progress; // whether a replica makes progress
 mod rollback; // whether a peer's disk lacks what the peer has acknowledged
-mod seeded_runtime; // openraft's runtime with random numbers that a simulation can seed
 mod shrink_detector; // when a table gives back the space of deleted rows
 mod snapshot_transfer; // sends and receives a snapshot, with the rows of its table
 mod state_machine; // the trait

@@ -5,11 +5,9 @@
 //! that arrive meanwhile share the next one. Otherwise each read would cost a message to every voter, and a few dozen
 //! at once would crowd out replication.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::Arc;
 
+use openraft::ReadPolicy;
 use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, mpsc, oneshot},
@@ -89,8 +87,6 @@ pub(crate) struct ReadQueues {
     local: ReadQueue<ProposeError>,
     /// Reads of all nodes, while this node leads.
     leader: ReadQueue<String>,
-    /// Whether the commit index has reached the end of the log since this process began.
-    is_commit_current: AtomicBool,
 }
 
 impl ReadQueues {
@@ -99,7 +95,6 @@ impl ReadQueues {
             permits: Semaphore::new(capacity),
             local: ReadQueue::new(capacity),
             leader: ReadQueue::new(capacity * 2),
-            is_commit_current: AtomicBool::new(false),
         }
     }
 }
@@ -173,22 +168,11 @@ impl<S: StateMachine> RaftGroup<S> {
     async fn confirm_leadership(&self, deadline: Instant) -> Result<u64, String> {
         // A round that hangs on a dead peer must not use up the whole time.
         let deadline = deadline.min(Instant::now() + self.config.forward_timeout);
-        match timeout_at(deadline, self.raft.get_read_log_id()).await {
-            Ok(Ok((read, _applied))) => Ok(self.cover_earlier_process(read.map_or(0, |id| id.index))),
+        match timeout_at(deadline, self.raft.get_read_log_id(ReadPolicy::ReadIndex)).await {
+            Ok(Ok((read, _applied))) => Ok(read.index()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(no_majority()),
         }
-    }
-
-    /// A leader that restarts keeps its term, with a commit index that may be behind what it has acknowledged. Until
-    /// that index has reached the end of its log once, reads wait for the whole log.
-    fn cover_earlier_process(&self, read_index: u64) -> u64 {
-        if self.reads.is_commit_current.load(Ordering::Relaxed) {
-            return read_index;
-        }
-        let last_index = self.last_log().map_or(0, |id| id.index);
-        self.reads.is_commit_current.fetch_or(read_index >= last_index, Ordering::Relaxed);
-        read_index.max(last_index)
     }
 }
 

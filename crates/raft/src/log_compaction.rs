@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use onrush_table::Table;
 use onrush_types::NodeId;
-use openraft::error::Fatal;
+use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::{
     RaftGroup, StateMachine,
-    raft_types::LogId,
+    raft_types::{Fatal, LogId},
     replica_progress::disk_time,
     shrink_detector::{ReclaimStep, ShrinkDetector},
 };
@@ -39,7 +39,7 @@ impl<S: StateMachine> RaftGroup<S> {
         }
     }
 
-    async fn reclaim_space(&self, detector: &mut ShrinkDetector) -> Result<(), Fatal<u64>> {
+    async fn reclaim_space(&self, detector: &mut ShrinkDetector) -> Result<(), Fatal<S>> {
         let Some(files) = self.snapshot.table_files() else { return Ok(()) };
         let file_bytes = files.needs_compaction().then(|| files.file_bytes());
         self.progress.compaction.observe(file_bytes, || disk_time(file_bytes.unwrap_or_default()));
@@ -53,7 +53,7 @@ impl<S: StateMachine> RaftGroup<S> {
         Ok(())
     }
 
-    async fn cut_log(&self) -> Result<(), Fatal<u64>> {
+    async fn cut_log(&self) -> Result<(), Fatal<S>> {
         let storage = &self.config.storage;
         let view = Arc::clone(&self.view.borrow());
         let state_bytes = S::estimated_bytes(&view);
@@ -68,7 +68,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
         let (in_snapshot, purged, followers) = {
             let metrics = self.raft.metrics();
-            let metrics = metrics.borrow();
+            let metrics = metrics.borrow_watched();
             (index_of(metrics.snapshot), index_of(metrics.purged), metrics.replication.clone().unwrap_or_default())
         };
         let required = self.log_size.last_beyond(limit);

@@ -1,6 +1,6 @@
 //! The commands of a log entry, together with their encoding.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 
@@ -31,6 +31,12 @@ impl<S: StateMachine> LoggedCommands<S> {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &S::Command> {
         self.decoded.iter()
+    }
+}
+
+impl<S: StateMachine> fmt::Display for LoggedCommands<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} commands", self.encoded.len())
     }
 }
 

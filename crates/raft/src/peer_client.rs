@@ -1,41 +1,40 @@
 //! openraft's calls to other members, over gRPC.
 
-use std::{future::Future, io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use onrush_types::NodeId;
 use openraft::{
     EmptyNode, RPCTypes,
-    error::{Fatal, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError, Timeout, Unreachable},
-    network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory},
+    errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
+    network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::SnapshotResponse,
 };
 use prost::Message as _;
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout},
-};
-use tonic::Status;
+use tokio::{sync::watch, time::timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::{Response, Status};
 
 use crate::{
-    FormatError, GroupConfig, GroupMember, LogPosition, PeerChannel, PeerNetwork, StateMachine,
-    append_timeout::AppendTimeouts,
-    describe_status,
+    FormatError, GroupConfig, GroupMember, LogPosition, PeerChannel, PeerNetwork, StateMachine, describe_status,
     log_compaction::SentSnapshots,
     messages::raft_client::RaftClient,
-    raft_types::{AppendReply, AppendRequest, Snapshot, TypeConfig, Vote, VoteReply, VoteRequest},
+    peer_messages::read_append_result,
+    raft_types::{AppendRequest, AppendResult, Snapshot, TypeConfig, Vote, VoteReply, VoteRequest},
     reachability::Reachability,
-    records::{ProtobufRecord as _, read_required, to_u64},
+    records::{ProtobufRecord as _, read_required},
     rollback::PeerPromises,
     snapshot_transfer::send_snapshot,
-    storage::IoWorker,
+    storage::{IoWorker, SnapshotFile},
 };
 
 /// The pause after a peer was unreachable.
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(200);
 /// A slower link counts as broken while a snapshot is sent, in bytes per second.
 const MIN_SNAPSHOT_RATE: u64 = 1 << 20;
+/// The time limit for entries, which is enough for a slow link or disk. Heartbeats are sent beside them.
+const ENTRIES_TIMEOUT: Duration = Duration::from_secs(5);
 
-type CallError = RPCError<u64, EmptyNode, RaftError<u64>>;
+type CallError<S> = RPCError<TypeConfig<S>>;
 
 /// Creates a client for each peer.
 pub(crate) struct PeerClients<S: StateMachine> {
@@ -45,7 +44,10 @@ pub(crate) struct PeerClients<S: StateMachine> {
     pub(crate) view: watch::Receiver<Arc<S::View>>,
     /// Set when a peer reports that this node was removed.
     pub(crate) removed: watch::Sender<bool>,
-    pub(crate) append_timeouts: Arc<AppendTimeouts>,
+    /// The time limit for heartbeats and votes, which openraft leaves to the transport.
+    pub(crate) reply_timeout: Duration,
+    /// Ends all calls. openraft keeps its storage open until they have ended.
+    pub(crate) closed: CancellationToken,
     pub(crate) reachability: Arc<Reachability>,
     pub(crate) promises: Arc<PeerPromises>,
     pub(crate) sent_snapshots: SentSnapshots,
@@ -67,7 +69,8 @@ impl<S: StateMachine> PeerClients<S> {
             max_message_bytes: config.max_message_bytes(),
             view,
             removed: watch::Sender::new(false),
-            append_timeouts: Arc::new(AppendTimeouts::new(config)),
+            reply_timeout: config.election_max,
+            closed: CancellationToken::new(),
             reachability: Arc::default(),
             promises: Arc::default(),
             sent_snapshots: SentSnapshots::default(),
@@ -84,7 +87,8 @@ impl<S: StateMachine> Clone for PeerClients<S> {
             max_message_bytes: self.max_message_bytes,
             view: self.view.clone(),
             removed: self.removed.clone(),
-            append_timeouts: Arc::clone(&self.append_timeouts),
+            reply_timeout: self.reply_timeout,
+            closed: self.closed.clone(),
             reachability: Arc::clone(&self.reachability),
             promises: Arc::clone(&self.promises),
             sent_snapshots: Arc::clone(&self.sent_snapshots),
@@ -108,66 +112,65 @@ pub(crate) struct PeerClient<S: StateMachine> {
 
 impl<S: StateMachine> PeerClient<S> {
     /// Connects anew for each call, since the peer may have moved or been restarted.
-    async fn connect(&self) -> Result<RaftClient<PeerChannel>, Unreachable> {
+    async fn connect(&self) -> Result<RaftClient<PeerChannel>, CallError<S>> {
         let channel = self.clients.network.authenticated_channel(self.peer).await;
         let channel = channel.map_err(|status| unreachable(&status))?;
         Ok(RaftClient::new(channel).max_decoding_message_size(self.clients.max_message_bytes))
     }
 
     /// All failures are reported as unreachable, which causes a pause. openraft repeats others at once, in a hot loop.
-    fn call_failed(&self, status: &Status) -> Unreachable {
+    fn call_failed(&self, status: &Status) -> CallError<S> {
         self.clients.network.on_failure(self.peer, status);
         unreachable(status)
     }
 
-    fn timed_out(&self, action: RPCTypes, limit: Duration) -> Timeout<u64> {
-        Timeout { action, id: self.clients.member.node.0, target: self.peer.0, timeout: limit }
+    async fn call_within<T>(
+        &self,
+        limit: Duration,
+        action: RPCTypes,
+        call: impl Future<Output = Result<Response<T>, CallError<S>>>,
+    ) -> Result<T, CallError<S>> {
+        match self.clients.closed.run_until_cancelled(timeout(limit, call)).await {
+            Some(Ok(reply)) => reply.map(Response::into_inner),
+            Some(Err(_)) => {
+                Err(Timeout { action, id: self.clients.member.node.0, target: self.peer.0, timeout: limit }.into())
+            }
+            None => Err(unreachable(&Status::cancelled("this node is shutting down"))),
+        }
     }
 }
 
-impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
-    /// The time limit follows from the size and the round trip. That of `option` is one heartbeat interval.
-    async fn append_entries(&mut self, rpc: AppendRequest<S>, _option: RPCOption) -> Result<AppendReply, CallError> {
+impl<S: StateMachine> RaftNetworkV2<TypeConfig<S>> for PeerClient<S> {
+    type SnapshotData = SnapshotFile;
+
+    /// Sends as many of the entries as fit into a message. openraft continues after the last one.
+    async fn append_entries(
+        &mut self,
+        mut rpc: AppendRequest<S>,
+        _: RPCOption,
+    ) -> Result<AppendResult<S>, CallError<S>> {
         let mut request = rpc.to_message();
         request.group = self.clients.member.group.0;
         request.version = request.version.max(u32::from(S::version(&self.clients.view.borrow()).0));
-        let bytes = request.encoded_len();
-        let half_of_entries = to_u64(rpc.entries.len() / 2);
-        if bytes > self.clients.max_message_bytes && half_of_entries > 0 {
-            return Err(PayloadTooLarge::new_entries_hint(half_of_entries).into());
+        while request.entries.len() > 1 && request.encoded_len() > self.clients.max_message_bytes {
+            request.entries.truncate(request.entries.len() / 2);
         }
-        let timeouts = Arc::clone(&self.clients.append_timeouts);
-        let limit = timeouts.limit(self.peer, bytes);
-        let started = Instant::now();
-        let append = async {
-            let reply = self.connect().await?.append(request).await;
-            reply.map_err(|status| self.call_failed(&status))
-        };
-        match timeout(limit, append).await {
-            Ok(Ok(reply)) => {
-                timeouts.record(self.peer, bytes, started.elapsed());
-                self.clients.reachability.record_follower(self.peer, reply.get_ref().leader_unreachable);
-                let reply = AppendReply::from_message(reply.into_inner()).map_err(|error| invalid_reply(&error))?;
-                if reply.is_success() {
-                    self.clients.promises.record(self.peer, LogPosition::of_append(&rpc));
-                }
-                Ok(reply)
-            }
-            Ok(Err(unreachable)) => Err(unreachable.into()),
-            Err(_) => {
-                let is_longest = timeouts.record_timeout(self.peer, limit);
-                if is_longest && half_of_entries > 0 {
-                    return Err(PayloadTooLarge::new_entries_hint(half_of_entries).into());
-                }
-                Err(self.timed_out(RPCTypes::AppendEntries, limit).into())
-            }
+        rpc.entries.truncate(request.entries.len());
+
+        let limit = if rpc.entries.is_empty() { self.clients.reply_timeout } else { ENTRIES_TIMEOUT };
+        let append = async { self.connect().await?.append(request).await.map_err(|status| self.call_failed(&status)) };
+        let reply = self.call_within(limit, RPCTypes::AppendEntries, append).await?;
+        self.clients.reachability.record_follower(self.peer, reply.leader_unreachable);
+        let result = read_append_result(reply, &rpc).map_err(|error| invalid_reply(&error))?;
+        if result.is_ok() {
+            self.clients.promises.record(self.peer, LogPosition::of_append(&rpc));
         }
+        Ok(result)
     }
 
-    async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> Result<VoteReply, CallError> {
+    async fn vote(&mut self, rpc: VoteRequest<S>, _: RPCOption) -> Result<VoteReply<S>, CallError<S>> {
         let mut request = rpc.to_message();
         request.group = self.clients.member.group.0;
-        let limit = option.hard_ttl();
         let vote = async {
             self.connect().await?.vote(request).await.map_err(|status| {
                 if self.clients.network.is_removal_refusal(&status) {
@@ -176,8 +179,8 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
                 self.call_failed(&status)
             })
         };
-        let reply = timeout(limit, vote).await.map_err(|_| self.timed_out(RPCTypes::Vote, limit))??;
-        let reply = VoteReply::from_message(reply.into_inner()).map_err(|error| invalid_reply(&error))?;
+        let reply = self.call_within(self.clients.reply_timeout, RPCTypes::Vote, vote).await?;
+        let reply = VoteReply::<S>::from_message(reply).map_err(|error| invalid_reply(&error))?;
         if reply.vote_granted {
             self.clients.promises.record_vote(self.peer, rpc.vote);
         }
@@ -187,10 +190,10 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<S>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig<S>, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<TypeConfig<S>>, StreamingError<TypeConfig<S>>> {
         let PeerClients { member, view, sent_snapshots, bulk_worker, .. } = &self.clients;
         let table_bytes = snapshot.snapshot.table().map_or(0, |_| S::estimated_bytes(&view.borrow()));
         let limit = snapshot_timeout(option.hard_ttl(), snapshot.snapshot.size().saturating_add(table_bytes));
@@ -200,32 +203,25 @@ impl<S: StateMachine> RaftNetwork<TypeConfig<S>> for PeerClient<S> {
             let reply = self.connect().await?.install_snapshot(chunks).await;
             reply.map_err(|status| self.call_failed(&status))
         };
-        let sent = timeout(limit, send);
         let reply = tokio::select! {
             biased;
             closed = cancel => return Err(closed.into()),
-            reply = sent => reply,
+            reply = self.call_within(limit, RPCTypes::InstallSnapshot, send) => reply,
         };
-        if !matches!(reply, Ok(Ok(_))) {
+        if reply.is_err() {
             sent_snapshots.lock().remove(&self.peer);
         }
-        match reply {
-            Ok(Ok(reply)) => {
-                let peer_vote = read_required(reply.into_inner().vote, "SnapshotReply", "vote");
-                let peer_vote: Vote = peer_vote.map_err(|error| invalid_reply(&error))?;
-                if peer_vote == vote {
-                    let position = LogPosition { vote: Some(vote), last_log: snapshot.meta.last_log_id };
-                    self.clients.promises.record(self.peer, position);
-                }
-                Ok(SnapshotResponse::new(peer_vote))
-            }
-            Ok(Err(unreachable)) => Err(unreachable.into()),
-            Err(_) => Err(self.timed_out(RPCTypes::InstallSnapshot, limit).into()),
+        let peer_vote = read_required(reply?.vote, "SnapshotReply", "vote");
+        let peer_vote: Vote = peer_vote.map_err(|error| invalid_reply::<S>(&error))?;
+        if peer_vote == vote {
+            let position = LogPosition { vote: Some(vote), last_log: snapshot.meta.last_log_id };
+            self.clients.promises.record(self.peer, position);
         }
+        Ok(SnapshotResponse::new(peer_vote))
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE)))
     }
 }
 
@@ -234,12 +230,12 @@ fn snapshot_timeout(fixed: Duration, bytes: u64) -> Duration {
     fixed.saturating_add(Duration::from_secs(bytes / MIN_SNAPSHOT_RATE))
 }
 
-fn unreachable(status: &Status) -> Unreachable {
-    Unreachable::new(&io::Error::other(describe_status(status)))
+fn unreachable<S: StateMachine>(status: &Status) -> CallError<S> {
+    Unreachable::from_string(describe_status(status)).into()
 }
 
-fn invalid_reply(error: &FormatError) -> Unreachable {
-    Unreachable::new(error)
+fn invalid_reply<S: StateMachine>(error: &FormatError) -> CallError<S> {
+    Unreachable::new(error).into()
 }
 
 #[cfg(test)]

@@ -1,9 +1,11 @@
 //! Raft's requests and replies to and from protobuf.
 
+use openraft::raft::AppendError;
+
 use crate::{
     FormatError, GroupId, StateMachine,
     messages::{self, append_reply},
-    raft_types::{AppendReply, AppendRequest, Entry, LogId, SnapshotMeta, Vote, VoteReply, VoteRequest},
+    raft_types::{AppendRequest, AppendResult, Entry, LogId, SnapshotMeta, Vote, VoteReply, VoteRequest},
     records::{ProtobufRecord, invalid_field, read_optional, read_required, required_version, write_snapshot_meta},
     storage::SnapshotFile,
 };
@@ -38,36 +40,35 @@ impl<S: StateMachine> ProtobufRecord for AppendRequest<S> {
     }
 }
 
-impl ProtobufRecord for AppendReply {
-    type Message = messages::AppendReply;
-
-    fn to_message(&self) -> messages::AppendReply {
-        let result = match self {
-            Self::Success => append_reply::Result::Success(messages::Empty {}),
-            Self::PartialSuccess(matching) => {
-                append_reply::Result::Partial(matching.as_ref().map(ProtobufRecord::to_message).unwrap_or_default())
-            }
-            Self::Conflict => append_reply::Result::Conflict(messages::Empty {}),
-            Self::HigherVote(vote) => append_reply::Result::HigherVote(vote.to_message()),
-        };
-        messages::AppendReply { result: Some(result), leader_unreachable: false }
-    }
-
-    fn from_message(message: messages::AppendReply) -> Result<Self, FormatError> {
-        Ok(match message.result.ok_or_else(|| invalid_field("AppendReply", "result"))? {
-            append_reply::Result::Success(messages::Empty {}) => Self::Success,
-            // The empty id is also that of a cluster's very first entry. Reporting less than was stored is safe.
-            append_reply::Result::Partial(matching) if matching == messages::LogId::default() => {
-                Self::PartialSuccess(None)
-            }
-            append_reply::Result::Partial(matching) => Self::PartialSuccess(Some(LogId::from_message(matching)?)),
-            append_reply::Result::Conflict(messages::Empty {}) => Self::Conflict,
-            append_reply::Result::HigherVote(vote) => Self::HigherVote(Vote::from_message(vote)?),
-        })
+/// A follower accepts a whole request, so its reply need not repeat a log id.
+pub(crate) fn write_append_result<S: StateMachine>(result: &AppendResult<S>) -> append_reply::Result {
+    match result {
+        Ok(_) => append_reply::Result::Success(messages::Empty {}),
+        Err(AppendError::Conflict { .. }) => append_reply::Result::Conflict(messages::Empty {}),
+        Err(AppendError::HigherVote(vote)) => append_reply::Result::HigherVote(vote.to_message()),
     }
 }
 
-impl ProtobufRecord for VoteRequest {
+/// What a follower's reply means for this request.
+pub(crate) fn read_append_result<S: StateMachine>(
+    reply: messages::AppendReply,
+    request: &AppendRequest<S>,
+) -> Result<AppendResult<S>, FormatError> {
+    match (reply.result, request.prev_log_id) {
+        (Some(append_reply::Result::Success(_)), _) => Ok(Ok(request.last_log_id())),
+        (Some(append_reply::Result::Conflict(_)), Some(log_id)) => {
+            Ok(Err(AppendError::Conflict { log_id, hint: None }))
+        }
+        (Some(append_reply::Result::HigherVote(vote)), _) => {
+            Ok(Err(AppendError::HigherVote(Vote::from_message(vote)?)))
+        }
+        (Some(append_reply::Result::Conflict(_) | append_reply::Result::Partial(_)) | None, _) => {
+            Err(invalid_field("AppendReply", "result"))
+        }
+    }
+}
+
+impl<S: StateMachine> ProtobufRecord for VoteRequest<S> {
     type Message = messages::VoteRequest;
 
     fn to_message(&self) -> messages::VoteRequest {
@@ -80,7 +81,7 @@ impl ProtobufRecord for VoteRequest {
     }
 }
 
-impl ProtobufRecord for VoteReply {
+impl<S: StateMachine> ProtobufRecord for VoteReply<S> {
     type Message = messages::VoteReply;
 
     fn to_message(&self) -> messages::VoteReply {

@@ -13,7 +13,7 @@ use std::{
 use async_trait::async_trait;
 use onrush_types::{ClusterVersion, Code, NodeId};
 use onrush_wire_error::{ArrivalClock, code_status};
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendError;
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status, Streaming};
@@ -24,6 +24,7 @@ use crate::{
     FormatError, GroupId, LogPosition, RaftGroup, StateMachine,
     linearizable_read::ReadIndexFailure,
     messages::{self, SnapshotChunk, catalog_server::Catalog, raft_server::Raft, snapshot_chunk::Part},
+    peer_messages::write_append_result,
     raft_types::{AppendRequest, Snapshot, SnapshotMeta, Vote, VoteRequest},
     records::{ProtobufRecord as _, read_required, read_snapshot_meta},
     replica_progress::disk_time,
@@ -216,7 +217,7 @@ impl<S: StateMachine> RaftGroup<S> {
             Err(status) if file.table().is_some() => return Err(self.refuse_slowly(status).await),
             checked => checked?,
         }
-        let snapshot = Snapshot::<S> { meta, snapshot: Box::new(file) };
+        let snapshot = Snapshot { meta, snapshot: file };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let reply = installed.map_err(|fatal| raft_stopped(&fatal))?;
         if reply.vote == vote {
@@ -267,7 +268,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         let leader = NodeId(request.vote.leader_id.node_id);
         self.promises.record(leader, LogPosition::of_append(&request));
         let leader_unreachable = self.reachability.is_unreachable(leader);
-        // openraft's inbox is unbounded. A leader that stops waiting sends again, while its first request is still in
+        // openraft's inbox has room for gigabytes. A leader that stops waiting sends again, while its first request is still in
         // the inbox of a follower whose disk hangs. So the permit belongs to the request, not to the caller.
         let permit = Arc::clone(&self.pending_appends).try_acquire_owned();
         let permit = permit.map_err(|_| code_status(Code::Unavailable, "this node's disk is behind"))?;
@@ -279,14 +280,14 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         });
         let reply = appended.await.map_err(|error| Status::internal(error.to_string()))?;
         let reply = reply.map_err(|error| raft_stopped(&error))?;
-        if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(reply, Err(AppendError::HigherVote(_))) {
             self.record_leader_contact();
         }
-        Ok(messages::AppendReply { leader_unreachable, ..reply.to_message() })
+        Ok(messages::AppendReply { result: Some(write_append_result(&reply)), leader_unreachable })
     }
 
     async fn vote(&self, request: messages::VoteRequest) -> Result<messages::VoteReply, Status> {
-        let request = VoteRequest::from_message(request)?;
+        let request = VoteRequest::<S>::from_message(request)?;
         let candidate = NodeId(request.vote.leader_id.node_id);
         // A removed node that does not know of its removal would cause one election after the other. One that knows
         // has a log as long as this node's, and may be the only node with the change that takes its vote away.
@@ -341,7 +342,7 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         if term != self.term() || self.departure.is_some_and(|departure| departure.is_after_log(self.last_log())) {
             return Err(code_status(Code::Unavailable, "this node is not up to date with the sender"));
         }
-        self.raft.trigger().elect().await.map_err(|fatal| raft_stopped(&fatal))
+        self.raft.trigger().elect(false).await.map_err(|fatal| raft_stopped(&fatal))
     }
 }
 

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use onrush_types::{Backoff, Code, NodeId};
 use onrush_wire_error::PeerClocks;
+use openraft::{errors::ClientWriteError, impls::ProgressResponder};
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TrySendError, oneshot},
@@ -285,19 +286,20 @@ impl<S: StateMachine> RaftGroup<S> {
                 return ProposalAttempt::NotProposed { error: ProposeError::Internal(error.to_string()), leader: None };
             }
         };
-        let written = match self.raft.client_write_ff(commands).await {
-            Ok(written) => written,
-            Err(fatal) => {
-                let why = stopped_reason::<S>(&fatal.to_string());
-                return ProposalAttempt::Stopped(ProposeError::outcome_unknown(&why));
-            }
-        };
+        let (responder, written) = ProgressResponder::complete_only();
+        if let Err(fatal) = self.raft.client_write_ff(commands, Some(responder)).await {
+            let why = stopped_reason::<S>(&fatal.to_string());
+            return ProposalAttempt::Stopped(ProposeError::outcome_unknown(&why));
+        }
         match timeout_at(deadline, written).await {
             Ok(Ok(Ok(written))) => {
                 ProposalAttempt::Committed(CommittedBatch { outcomes: written.data, index: written.log_id.index })
             }
-            // The same error means "was never appended" and "was truncated from this log". An entry that was truncated
-            // here may still be committed elsewhere.
+            Ok(Ok(Err(ClientWriteError::ForwardToLeader(refusal)))) => {
+                let error = ProposeError::Unavailable(self.no_quorum_reason());
+                ProposalAttempt::NotProposed { error, leader: refusal.leader_id.map(NodeId) }
+            }
+            // An entry that was truncated here may still be committed elsewhere.
             Ok(Ok(Err(error))) => ProposalAttempt::Unknown(error.to_string()),
             Ok(Err(_)) => {
                 let why = format!("the {} has stopped on this node", S::NAME);

@@ -7,6 +7,7 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use onrush_types::NodeId;
+use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -88,7 +89,7 @@ impl<S: StateMachine> RaftGroup<S> {
     }
 
     fn should_ping(&self) -> bool {
-        let members = self.raft.metrics().borrow().membership_config.membership().nodes().count();
+        let members = self.raft.metrics().borrow_watched().membership_config.membership().nodes().count();
         members <= MAX_PINGING_MEMBERS || self.is_voter(self.member.node)
     }
 

@@ -32,7 +32,7 @@ impl ProtobufRecord for LogId {
     }
 
     fn from_message(message: messages::LogId) -> Result<Self, FormatError> {
-        Ok(Self::new(LeaderId::new(message.term, message.node), message.index))
+        Ok(Self::new(LeaderId { term: message.term, node_id: message.node }, message.index))
     }
 }
 
@@ -68,7 +68,7 @@ impl ProtobufRecord for Membership {
             return Err(invalid_field("Membership", "configs"));
         }
         let configs = message.configs.into_iter().map(|set| set.voters.into_iter().collect()).collect();
-        Ok(Self::new(configs, message.nodes.into_iter().collect::<BTreeSet<_>>()))
+        Ok(Self::new_with_defaults(configs, message.nodes))
     }
 }
 
@@ -115,9 +115,7 @@ pub(crate) fn write_snapshot_meta(meta: &SnapshotMeta) -> messages::SnapshotMeta
     messages::SnapshotMeta {
         last_log: meta.last_log_id.as_ref().map(ProtobufRecord::to_message),
         membership: Some(meta.last_membership.to_message()),
-        id: meta.snapshot_id.clone(),
-        size: 0,
-        crc32c: 0,
+        ..messages::SnapshotMeta::default()
     }
 }
 
@@ -126,7 +124,6 @@ pub(crate) fn read_snapshot_meta(message: messages::SnapshotMeta) -> Result<Snap
     Ok(SnapshotMeta {
         last_log_id: read_optional(message.last_log)?,
         last_membership: read_required(message.membership, "SnapshotMeta", "membership")?,
-        snapshot_id: message.id,
     })
 }
 

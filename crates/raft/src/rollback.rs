@@ -3,14 +3,14 @@
 //!
 //! The position of a disk never decreases, so what a peer has shown once holds in all later terms.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use onrush_types::NodeId;
+use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
-use tokio::sync::watch;
 
 use crate::{
-    StateMachine,
+    RaftGroup, StateMachine,
     raft_types::{AppendRequest, LogId, Membership, RaftMetrics, Vote},
 };
 
@@ -26,8 +26,7 @@ pub struct LogPosition {
 impl LogPosition {
     /// The minimum for the sender of a request, and for a follower that has accepted it.
     pub(crate) fn of_append<S: StateMachine>(request: &AppendRequest<S>) -> Self {
-        let last_log = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        Self { vote: Some(request.vote), last_log }
+        Self { vote: Some(request.vote), last_log: request.last_log_id() }
     }
 }
 
@@ -72,7 +71,7 @@ impl PeerPromises {
         self.0.lock().retain(|peer, _| membership.get_node(&peer.0).is_some());
     }
 
-    fn is_broken(&self, peer: NodeId, found: &LogPosition, metrics: &RaftMetrics) -> bool {
+    fn is_broken<S: StateMachine>(&self, peer: NodeId, found: &LogPosition, metrics: &RaftMetrics<S>) -> bool {
         let Some(promise) = self.0.lock().get(&peer).copied() else { return false };
         // A node that has left the group may have deleted its vote. Only a leader knows the current voters, so a lost
         // election does not count.
@@ -83,34 +82,48 @@ impl PeerPromises {
 }
 
 /// Detects peers whose disk was set back.
-#[derive(Debug, Clone)]
-pub struct RollbackDetector {
-    pub(crate) metrics: watch::Receiver<RaftMetrics>,
-    pub(crate) promises: Arc<PeerPromises>,
-}
+#[derive(Clone)]
+pub struct RollbackDetector(Arc<PromiseCheck>);
+
+type PromiseCheck = dyn Fn(NodeId, &LogPosition) -> bool + Send + Sync;
 
 impl RollbackDetector {
     /// Whether `peer` started from a disk at `found` although it had acknowledged more to this node.
     pub fn has_rolled_back(&self, peer: NodeId, found: &LogPosition) -> bool {
-        self.promises.is_broken(peer, found, &self.metrics.borrow())
+        (self.0)(peer, found)
+    }
+}
+
+impl fmt::Debug for RollbackDetector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RollbackDetector")
+    }
+}
+
+impl<S: StateMachine> RaftGroup<S> {
+    /// Compares what peers have on disk with what they have acknowledged.
+    pub fn rollback_detector(&self) -> RollbackDetector {
+        let metrics = self.raft.metrics();
+        let promises = Arc::clone(&self.promises);
+        RollbackDetector(Arc::new(move |peer, found| promises.is_broken(peer, found, &metrics.borrow_watched())))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Departure, raft_types::LeaderId};
+    use crate::{Departure, counter::Counter, raft_types::LeaderId};
 
     const PEER: NodeId = NodeId(3);
 
     /// With a vote for node 3, and a log that it has written.
     fn position(term: u64, log_term: u64, index: u64) -> LogPosition {
-        let last_log = Some(LogId::new(LeaderId::new(log_term, PEER.0), index));
+        let last_log = Some(LogId::new(LeaderId { term: log_term, node_id: PEER.0 }, index));
         LogPosition { vote: Some(Vote::new_committed(term, PEER.0)), last_log }
     }
 
     fn is_refused(promises: &PeerPromises, found: LogPosition) -> bool {
-        promises.is_broken(PEER, &found, &RaftMetrics::new_initial(1))
+        promises.is_broken(PEER, &found, &RaftMetrics::<Counter>::new_initial(1))
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Status, Streaming};
 
 use crate::{
-    FormatError, GroupId, StateMachine,
+    FormatError, GroupId,
     messages::{self, SnapshotChunk, SnapshotHead, TableEnd, snapshot_chunk::Part},
     peer_messages::describe_snapshot,
     raft_types::{Snapshot, Vote},
@@ -52,13 +52,13 @@ impl TransferPacer {
 }
 
 /// The chunks of a snapshot. `table_bytes` is about the size of its rows. After a failed read, the end is missing.
-pub(crate) fn send_snapshot<S: StateMachine>(
+pub(crate) fn send_snapshot(
     group: GroupId,
     vote: Vote,
-    snapshot: &Snapshot<S>,
+    snapshot: &Snapshot,
     table_bytes: u64,
     worker: IoWorker,
-) -> impl Stream<Item = SnapshotChunk> + Send + use<S> {
+) -> impl Stream<Item = SnapshotChunk> + Send + use<> {
     let table = snapshot.snapshot.table();
     let meta = Some(describe_snapshot(&snapshot.meta, &snapshot.snapshot));
     let table_bytes = table.map(|_| table_bytes);

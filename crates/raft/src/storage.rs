@@ -46,7 +46,7 @@ mod write_latency; // how long appends take
 
 use std::sync::Arc;
 
-use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
+use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftStateMachine as _};
 use tokio::sync::watch;
 
 pub use self::{
@@ -104,8 +104,8 @@ impl<S: StateMachine> Storage<S> {
     /// # Errors
     /// Why the log cannot be read.
     pub async fn position(&mut self) -> Result<LogPosition, String> {
-        let describe = |error: openraft::StorageError<u64>| error.to_string();
-        let vote = self.log.read_vote().await.map_err(describe)?;
+        let describe = |error: std::io::Error| error.to_string();
+        let vote = self.log.reader().read_vote().await.map_err(describe)?;
         let logged = self.log.get_log_state().await.map_err(describe)?.last_log_id;
         let (applied, _) = self.state.applied_state().await.map_err(describe)?;
         Ok(LogPosition { vote, last_log: logged.max(applied) })

@@ -80,6 +80,6 @@ fn write_position(position: LogPosition) -> (Option<internal::Vote>, Option<inte
 
 fn read_position(vote: Option<internal::Vote>, last_log: Option<internal::LogId>) -> LogPosition {
     let vote = vote.map(|vote| Vote { committed: vote.committed, ..Vote::new(vote.term, vote.node) });
-    let last_log = last_log.map(|last| LogId::new(LeaderId::new(last.term, last.node), last.index));
+    let last_log = last_log.map(|last| LogId::new(LeaderId { term: last.term, node_id: last.node }, last.index));
     LogPosition { vote, last_log }
 }

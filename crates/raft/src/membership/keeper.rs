@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_types::NodeId;
-use openraft::{ChangeMembers, EmptyNode};
+use openraft::{ChangeMembers, EmptyNode, async_runtime::WatchReceiver as _};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
@@ -15,8 +15,6 @@ use crate::{Leadership, RaftGroup, StateMachine};
 /// What a node has observed since it became the leader.
 #[derive(Default)]
 struct Observations {
-    /// The first round.
-    since: Option<Instant>,
     dead: DeadMembers,
     /// Rotates through the successors.
     handovers: usize,
@@ -46,15 +44,10 @@ impl<S: StateMachine> RaftGroup<S> {
                 self.catch_up.forget_samples();
                 continue;
             }
-            let has_own_lease = observed.since.get_or_insert_with(Instant::now).elapsed() < self.config.election_max;
             let Some(change) = self.next_membership_change(&target, liveness(), &mut observed) else {
                 progress.finish();
                 continue;
             };
-            // openraft gives a new leader a lease against itself, so it would refuse its vote to the successor.
-            if has_own_lease && matches!(change, MembershipChange::HandOver(_)) {
-                continue;
-            }
             info!(state = S::NAME, ?change, group = self.member.group.0, "changing membership");
             // An incomplete change is safe: the next round, here or on another leader, completes it.
             let changed = timeout(self.config.longest_wait, self.change_membership(change, &mut observed));
@@ -76,7 +69,7 @@ impl<S: StateMachine> RaftGroup<S> {
         mut liveness: Liveness,
         observed: &mut Observations,
     ) -> Option<MembershipChange> {
-        let metrics = self.raft.metrics().borrow().clone();
+        let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let to_nodes = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
         let voters: Vec<BTreeSet<NodeId>> = membership.get_joint_config().iter().map(to_nodes).collect();

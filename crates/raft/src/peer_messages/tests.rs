@@ -15,19 +15,26 @@ use crate::{
 type CounterEntry = Entry<Counter>;
 
 fn log_id(index: u64) -> LogId {
-    LogId::new(LeaderId::new(1, 1), index)
+    LogId::new(LeaderId { term: 1, node_id: 1 }, index)
 }
 
 proptest! {
     #[test]
     fn votes_and_replies_read_back(vote in votes(), last in prop::option::of(log_ids()), granted: bool) {
-        let request = VoteRequest::new(vote, last);
+        let request = VoteRequest::<Counter>::new(vote, last);
         prop_assert_eq!(round_trip(&request), request);
-        let reply = VoteReply::new(vote, last, granted);
+        let reply = VoteReply::<Counter>::new(vote, last, granted);
         prop_assert_eq!(round_trip(&reply), reply);
-        let replies = [AppendReply::Success, AppendReply::Conflict, AppendReply::HigherVote(vote)];
-        for reply in replies.into_iter().chain([AppendReply::PartialSuccess(last)]) {
-            prop_assert_eq!(round_trip(&reply), reply);
+    }
+
+    #[test]
+    fn append_results_read_back(vote in votes(), prev in log_ids()) {
+        let entries = vec![CounterEntry::new_blank(log_id(7))];
+        let request = AppendRequest::<Counter> { vote, prev_log_id: Some(prev), entries, leader_commit: None };
+        let conflict = AppendError::Conflict { log_id: prev, hint: None };
+        for result in [Ok(Some(log_id(7))), Err(conflict), Err(AppendError::HigherVote(vote))] {
+            let reply = messages::AppendReply { result: Some(write_append_result(&result)), leader_unreachable: false };
+            prop_assert_eq!(read_append_result(reply, &request), Ok(result));
         }
     }
 
@@ -45,8 +52,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_cause_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         messages::AppendRequest::decode(bytes.as_slice()).map(AppendRequest::<Counter>::from_message).ok();
-        messages::AppendReply::decode(bytes.as_slice()).map(AppendReply::from_message).ok();
-        messages::VoteRequest::decode(bytes.as_slice()).map(VoteRequest::from_message).ok();
+        messages::VoteRequest::decode(bytes.as_slice()).map(VoteRequest::<Counter>::from_message).ok();
         messages::SnapshotMeta::decode(bytes.as_slice()).map(read_snapshot_meta).ok();
     }
 }
@@ -65,6 +71,6 @@ fn a_gap_in_a_request_is_refused() {
 /// The messages of the releases without group ids: the catalog's group has the same bytes.
 #[test]
 fn the_default_group_has_no_id_on_the_wire() {
-    let request = VoteRequest::new(Vote::new(1, 2), None).to_message();
+    let request = VoteRequest::<Counter>::new(Vote::new(1, 2), None).to_message();
     assert_eq!(request.encode_to_vec(), [0x0a, 4, 0x08, 1, 0x10, 2]);
 }

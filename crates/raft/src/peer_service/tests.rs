@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The snapshot of node 1, which leads: its counter is at 5, and node 2 is a learner.
-async fn leader_snapshot() -> Snapshot<Counter> {
+async fn leader_snapshot() -> Snapshot {
     let mut storage = memory_disk::open::<Counter>(&MemoryDisk::new(), &StorageConfig::default()).unwrap();
     storage.commit_membership(1, vec![BTreeSet::from([1])], BTreeSet::from([2]));
     storage.commit(1, vec![Addition { request: 1, amount: 5 }]);
@@ -54,7 +54,7 @@ async fn a_damaged_snapshot_from_the_leader_is_refused_and_the_next_one_installe
     registry.add(&group);
     let mut follower = RaftClient::new(box_channel(registry.services(1 << 20).0));
 
-    let Snapshot::<Counter> { meta, snapshot: intact } = leader_snapshot().await;
+    let Snapshot { meta, snapshot: intact } = leader_snapshot().await;
     let mut damaged = intact.bytes().to_vec();
     *damaged.last_mut().unwrap() ^= 1;
     let refused = install(&mut follower, &meta, &SnapshotFile::new(damaged.into())).await.unwrap_err();

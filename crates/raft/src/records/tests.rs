@@ -5,7 +5,7 @@ use super::*;
 use crate::counter::{Addition, Counter};
 
 pub(crate) fn log_ids() -> impl Strategy<Value = LogId> {
-    any::<(u64, u64, u64)>().prop_map(|(term, node, index)| LogId::new(LeaderId::new(term, node), index))
+    any::<(u64, u64, u64)>().prop_map(|(term, node, index)| LogId::new(LeaderId { term, node_id: node }, index))
 }
 
 pub(crate) fn votes() -> impl Strategy<Value = Vote> {
@@ -18,7 +18,8 @@ pub(crate) fn votes() -> impl Strategy<Value = Vote> {
 fn memberships() -> impl Strategy<Value = Membership> {
     let voters = prop::collection::btree_set(any::<u64>(), 1..6);
     let learners = prop::collection::btree_set(any::<u64>(), 0..4);
-    (prop::collection::vec(voters, 0..3), learners).prop_map(|(sets, learners)| Membership::new(sets, learners))
+    (prop::collection::vec(voters, 0..3), learners)
+        .prop_map(|(sets, learners)| Membership::new_with_defaults(sets, learners))
 }
 
 fn stored_memberships() -> impl Strategy<Value = StoredMembership> {
@@ -52,7 +53,7 @@ proptest! {
         prop_assert_eq!(&round_trip(&membership), &membership);
         let entry: Entry<Counter> = Entry::<Counter> { log_id: id, payload };
         prop_assert_eq!(round_trip(&entry), entry);
-        let meta = SnapshotMeta { last_log_id: Some(id), last_membership: membership, snapshot_id: "x".to_owned() };
+        let meta = SnapshotMeta { last_log_id: Some(id), last_membership: membership };
         prop_assert_eq!(read_snapshot_meta(write_snapshot_meta(&meta)).unwrap(), meta);
     }
 }

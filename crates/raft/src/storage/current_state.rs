@@ -35,12 +35,12 @@ impl<S: StateMachine> CurrentState<S> {
     }
 
     /// Writes the latest state to its table, and returns it as a snapshot. The first flush converts a state in memory.
-    pub(super) async fn flush(&self) -> Result<Snapshot<S>, StorageFault> {
+    pub(super) async fn flush(&self) -> Result<Snapshot, StorageFault> {
         let _table = self.table_lock.lock().await;
         let state = self.state.lock().await.clone();
         let stored = self.snapshot.with_table();
         if let Some((meta, file)) = stored.filter(|(meta, _)| meta.last_log_id == state.applied) {
-            return Ok(Snapshot::<S> { meta, snapshot: Box::new(file) });
+            return Ok(Snapshot { meta, snapshot: file });
         }
 
         let flushed = S::table(state.machine.view()).cloned();
@@ -50,7 +50,7 @@ impl<S: StateMachine> CurrentState<S> {
         let (meta, file) = self.workers.snapshot.run(move || snapshot.flush(&disk, &state)).await?;
 
         self.rebase(flushed, &file).await?;
-        Ok(Snapshot::<S> { meta, snapshot: Box::new(file) })
+        Ok(Snapshot { meta, snapshot: file })
     }
 
     async fn rebase(&self, flushed: Table, file: &SnapshotFile) -> Result<(), StorageFault> {

@@ -1,7 +1,7 @@
 //! Drives a storage without openraft, for tests of state machines and for fuzzing. The synchronous methods are only
 //! for disks in memory, which never make a future wait.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -57,14 +57,14 @@ impl<S: StateMachine> Storage<S> {
     /// # Panics
     /// If the disk fails.
     pub fn commit_membership(&mut self, term: u64, voters: Vec<BTreeSet<u64>>, learners: BTreeSet<u64>) {
-        now(self.commit_payload(term, EntryPayload::Membership(Membership::new(voters, learners))));
+        now(self.commit_payload(term, EntryPayload::Membership(Membership::new_with_defaults(voters, learners))));
     }
 
     async fn commit_payload(&mut self, term: u64, payload: EntryPayload<S>) -> Vec<S::Outcome> {
-        let log_id = LogId::new(LeaderId::new(term, LEADER), self.next_index());
+        let log_id = LogId::new(LeaderId { term, node_id: LEADER }, self.next_index());
         let entry = Entry::<S> { log_id, payload };
         self.log.blocking_append([entry.clone()]).await.expect("the disk works");
-        let outcomes = self.state.apply([entry]).await.expect("the disk works");
+        let outcomes = self.state.apply_entries([entry]).await.expect("the disk works");
         outcomes.into_iter().next().unwrap_or_default()
     }
 
@@ -77,10 +77,14 @@ impl<S: StateMachine> Storage<S> {
     }
 
     pub(crate) fn log_entries(&mut self) -> Vec<Entry<S>> {
-        now(self.log.try_get_log_entries(0..)).expect("the disk works")
+        now(self.log.reader().try_get_log_entries(0..)).expect("the disk works")
     }
 
-    pub(crate) fn save_vote(&mut self, term: u64) {
+    /// Stores the vote for the elected leader of this term.
+    ///
+    /// # Panics
+    /// If the disk fails.
+    pub fn save_vote(&mut self, term: u64) {
         now(self.log.save_vote(&Vote::new_committed(term, LEADER))).expect("the disk works");
     }
 
@@ -89,8 +93,24 @@ impl<S: StateMachine> Storage<S> {
     /// # Errors
     /// The disk's.
     pub async fn append_blank(&mut self, term: u64, index: u64) -> Result<(), String> {
-        let entry = Entry::<S>::new_blank(LogId::new(LeaderId::new(term, LEADER), index));
+        let entry = Entry::<S>::new_blank(LogId::new(LeaderId { term, node_id: LEADER }, index));
         self.log.blocking_append([entry]).await.map_err(|error| error.to_string())
+    }
+
+    /// Appends a membership without applying it.
+    ///
+    /// # Panics
+    /// If the disk fails.
+    pub fn append_membership(&mut self, term: u64, voters: Vec<BTreeSet<u64>>, learners: BTreeSet<u64>) {
+        let log_id = LogId::new(LeaderId { term, node_id: LEADER }, self.next_index());
+        let entry =
+            Entry::<S> { log_id, payload: EntryPayload::Membership(Membership::new_with_defaults(voters, learners)) };
+        now(self.log.blocking_append([entry])).expect("the disk works");
+    }
+
+    /// Delays the next snapshot, as after one that took this long to build.
+    pub fn pause_snapshots(&self, build_time: Duration) {
+        self.state.stored_snapshot().pause_after(build_time);
     }
 
     /// Applies all entries of the log that are not applied yet, as openraft does after a start.
@@ -100,8 +120,8 @@ impl<S: StateMachine> Storage<S> {
     pub fn apply_log(&mut self) {
         let applied = now(self.state.applied_state()).expect("it was read at the start").0;
         let next_index = applied.map_or(0, |id| id.index + 1);
-        let entries = now(self.log.try_get_log_entries(next_index..)).expect("the disk works");
-        now(self.state.apply(entries)).expect("the disk works");
+        let entries = now(self.log.reader().try_get_log_entries(next_index..)).expect("the disk works");
+        now(self.state.apply_entries(entries)).expect("the disk works");
     }
 
     /// Deletes the applied entries from the log.

@@ -104,12 +104,14 @@ impl StorageFault {
             }
         }
     }
+}
 
-    /// The I/O error on which openraft stops.
-    pub(crate) fn into_io(self) -> io::Error {
-        match self {
-            Self::Io(error) => error,
-            other @ (Self::Damaged(_) | Self::Format(_)) => io::Error::new(io::ErrorKind::InvalidData, other),
+/// The error on which openraft stops.
+impl From<StorageFault> for io::Error {
+    fn from(fault: StorageFault) -> Self {
+        match fault {
+            StorageFault::Io(error) => error,
+            StorageFault::Damaged(_) | StorageFault::Format(_) => Self::new(io::ErrorKind::InvalidData, fault),
         }
     }
 }

@@ -10,8 +10,8 @@ use std::{
 
 use onrush_types::ClusterVersion;
 use openraft::{
-    AnyError, ErrorSubject, ErrorVerb, LogState, OptionalSend, RaftLogReader,
-    storage::{LogFlushed, RaftLogStorage},
+    LogState, OptionalSend, RaftLogReader,
+    storage::{IOFlushed, RaftLogStorage},
 };
 use tokio::sync::watch;
 
@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     StateMachine, messages,
-    raft_types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote},
+    raft_types::{Entry, LogId, TypeConfig, Vote},
     records::{ProtobufRecord as _, to_u64},
     stored_format::{decode_stored, encode_stored},
 };
@@ -94,6 +94,10 @@ impl<S: StateMachine> LogStore<S> {
         let recent = RecentEntries::new(max_read);
         let reader = LogReader { disk: disk.clone(), worker: readers, max_read, recent };
         Self { disk, writer, reader, written, size, latency: WriteLatency::default(), applied: None }
+    }
+
+    pub(crate) fn reader(&self) -> LogReader<S> {
+        self.reader.clone()
     }
 
     /// The size of this log, from now on.
@@ -173,6 +177,9 @@ impl<S: StateMachine> LogStore<S> {
     }
 
     async fn truncate_from(&mut self, index: u64) -> Result<(), StorageFault> {
+        if self.written.last.is_none_or(|last| last.index < index) {
+            return Ok(());
+        }
         self.reader.recent.truncate_from(index);
         self.size.truncate_from(index);
         let mut next = self.written.clone();
@@ -200,7 +207,7 @@ impl<S: StateMachine> LogStore<S> {
 
 impl<S: StateMachine> LogReader<S> {
     /// `max_bytes` is `max_read` or more. Entries in memory have less together, unless there is only one.
-    async fn read(&self, from: u64, to: u64, max_bytes: u64) -> Result<Vec<Entry<S>>, StorageError> {
+    async fn read(&self, from: u64, to: u64, max_bytes: u64) -> io::Result<Vec<Entry<S>>> {
         if let Some(entries) = self.recent.read(from, to) {
             return Ok(entries);
         }
@@ -219,8 +226,7 @@ impl<S: StateMachine> LogReader<S> {
             })?;
             Ok(entries)
         };
-        let read = self.worker.run(read).await;
-        read.map_err(|fault| StorageIOError::read_log_at_index(from, any_error(fault)).into())
+        Ok(self.worker.run(read).await?)
     }
 }
 
@@ -228,12 +234,17 @@ impl<S: StateMachine> RaftLogReader<TypeConfig<S>> for LogReader<S> {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry<S>>, StorageError> {
+    ) -> io::Result<Vec<Entry<S>>> {
         let (from, to) = half_open(&range);
         self.read(from, to, u64::MAX).await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<S>>, StorageError> {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        let disk = self.disk.clone();
+        Ok(self.worker.run(move || read_vote::<S>(&disk)).await?)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry<S>>> {
         let entries = self.read(start, end, self.max_read).await?;
         // A leader that was just replaced may continue to send for a moment, while its successor's snapshot or entries
         // replace what it sends. An error would stop the node. Without entries it sends a heartbeat, and learns from
@@ -243,82 +254,57 @@ impl<S: StateMachine> RaftLogReader<TypeConfig<S>> for LogReader<S> {
     }
 }
 
-impl<S: StateMachine> RaftLogReader<TypeConfig<S>> for LogStore<S> {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: R,
-    ) -> Result<Vec<Entry<S>>, StorageError> {
-        self.reader.try_get_log_entries(range).await
-    }
-
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<S>>, StorageError> {
-        self.reader.limited_get_log_entries(start, end).await
-    }
-}
-
 impl<S: StateMachine> RaftLogStorage<TypeConfig<S>> for LogStore<S> {
     type LogReader = LogReader<S>;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig<S>>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig<S>>> {
         Ok(LogState { last_purged_log_id: self.written.purged, last_log_id: self.written.last })
     }
 
     async fn get_log_reader(&mut self) -> LogReader<S> {
-        self.reader.clone()
+        self.reader()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let next = WrittenLog { vote: Some(*vote), ..self.written.clone() };
         let stored = encode_stored(ClusterVersion::FIRST, &vote.to_message());
         let row = RowChange::Put(Table::Meta, VOTE_KEY.to_vec(), stored);
-        self.write(vec![row], next).await.map_err(|fault| StorageIOError::write_vote(any_error(fault)).into())
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.written.vote)
+        Ok(self.write(vec![row], next).await?)
     }
 
     /// Only a hint for the next start, so it is not synced. It cannot reach the disk before the entries that it refers
     /// to.
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(id) = committed else { return Ok(()) };
         let stored = encode_stored(ClusterVersion::FIRST, &id.to_message());
         let row = RowChange::Put(Table::Meta, COMMITTED_KEY.to_vec(), stored);
         let disk = self.disk.clone();
-        let write = self.writer.run(move || Ok(disk.rows.write(vec![row], Durability::Ordered)?)).await;
-        write.map_err(|fault| StorageIOError::write(any_error(fault)))?;
+        self.writer.run(move || Ok(disk.rows.write(vec![row], Durability::Ordered)?)).await?;
         self.written.committed = committed;
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.written.committed)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig<S>>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig<S>>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry<S>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        match self.append_entries(entries.into_iter().collect()).await {
-            Ok(()) => {
-                callback.log_io_completed(Ok(()));
-                Ok(())
-            }
-            Err(fault) => {
-                let error = fault.into_io();
-                callback.log_io_completed(Err(io::Error::new(error.kind(), error.to_string())));
-                Err(StorageIOError::write_logs(AnyError::new(&error)).into())
-            }
-        }
+        // The callback and openraft's core wait for the disk, so that no follower or state is ahead of this log.
+        self.append_entries(entries.into_iter().collect()).await?;
+        callback.io_completed(Ok(()));
+        Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.truncate_from(log_id.index).await.map_err(|fault| deletion_error(log_id, fault))
+    async fn truncate_after(&mut self, last_kept: Option<LogId>) -> io::Result<()> {
+        Ok(self.truncate_from(last_kept.map_or(0, |id| id.index + 1)).await?)
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.wait_until_applied(log_id.index).await.map_err(|fault| deletion_error(log_id, fault))?;
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        self.wait_until_applied(log_id.index).await?;
         let mut next = WrittenLog { purged: Some(log_id), ..self.written.clone() };
         if next.last.is_none_or(|last| last.index <= log_id.index) {
             next.last = Some(log_id);
@@ -332,7 +318,7 @@ impl<S: StateMachine> RaftLogStorage<TypeConfig<S>> for LogStore<S> {
             RowChange::DeleteRange(Table::Log, log_chain::row_key(0), log_chain::row_key(first_kept)),
             RowChange::Put(Table::Meta, PURGED_KEY.to_vec(), stored),
         ];
-        self.write(changes, next).await.map_err(|fault| deletion_error(log_id, fault))
+        Ok(self.write(changes, next).await?)
     }
 }
 
@@ -345,14 +331,6 @@ pub(crate) fn read_log_id<S: StateMachine>(disk: &Disk, key: &[u8]) -> Result<Op
 pub(crate) fn read_vote<S: StateMachine>(disk: &Disk) -> Result<Option<Vote>, StorageFault> {
     let row = disk.rows.get(Table::Meta, VOTE_KEY)?;
     row.map(|row| Ok(Vote::from_message(decode_stored::<S, messages::Vote>("Vote", &row)?)?)).transpose()
-}
-
-pub(crate) fn any_error(fault: StorageFault) -> AnyError {
-    AnyError::new(&fault.into_io())
-}
-
-fn deletion_error(log_id: LogId, fault: StorageFault) -> StorageError {
-    StorageError::from_io_error(ErrorSubject::Log(log_id), ErrorVerb::Delete, fault.into_io())
 }
 
 fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {

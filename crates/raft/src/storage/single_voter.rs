@@ -100,8 +100,9 @@ pub(super) fn reset<S: StateMachine>(
 
     let terms = [written.vote.map(|vote| vote.leader_id.term), last.map(|id| id.leader_id.term)];
     let term = terms.into_iter().flatten().max().unwrap_or(0) + 1;
-    let id = LogId::new(LeaderId::new(term, node.0), last.map_or(0, |id| id.index) + 1);
-    let membership = StoredMembership::new(Some(id), Membership::new(vec![BTreeSet::from([node.0])], None));
+    let id = LogId::new(LeaderId { term, node_id: node.0 }, last.map_or(0, |id| id.index) + 1);
+    let membership =
+        StoredMembership::new(Some(id), Membership::new_with_defaults(vec![BTreeSet::from([node.0])], None));
     let state = AppliedState { machine, applied: Some(id), membership };
     // A table that this replaces is deleted at the next start.
     SnapshotFile::copy_of(&state, disk)?.1.store(disk)?;

@@ -88,15 +88,10 @@ impl SnapshotFile {
         Ok((meta, file.with_table(TableVersion::copy_of(table, disk, S::estimated_bytes(view))?)))
     }
 
-    /// Encodes a state without its table. Equal states have equal bytes and equal ids on every node.
+    /// Encodes a state without its table. Equal states have equal bytes on every node.
     pub(crate) fn encode<S: StateMachine>(state: &AppliedState<S>) -> (SnapshotMeta, Self) {
         let mut bytes = state.machine.encode_snapshot();
-        let position = state.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
-        let meta = SnapshotMeta {
-            last_log_id: state.applied,
-            last_membership: state.membership.clone(),
-            snapshot_id: format!("{position}-{:08x}", crc_fast::crc32_iscsi(&bytes)),
-        };
+        let meta = SnapshotMeta { last_log_id: state.applied, last_membership: state.membership.clone() };
         let description = encode_stored(ClusterVersion::FIRST, &write_snapshot_meta(&meta));
         let length = u32::try_from(description.len()).expect("a description contains a few ids, not 4 GiB");
         let mut head = Vec::with_capacity(HEADER_BYTES + description.len());

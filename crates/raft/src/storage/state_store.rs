@@ -10,7 +10,11 @@
 
 use std::{fmt, io, sync::Arc, time::Duration};
 
-use openraft::{OptionalSend, RaftSnapshotBuilder, storage::RaftStateMachine};
+use futures::{Stream, TryStreamExt as _};
+use openraft::{
+    OptionalSend, RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
+};
 use tokio::{
     sync::{Mutex, watch},
     time::{Instant, sleep},
@@ -24,12 +28,11 @@ use super::{
     disk::{Disk, Durability},
     error::StorageFault,
     io_worker::IoWorker,
-    log_store::any_error,
     table_files::read_pointer,
 };
 use crate::{
     ReadError, StateMachine,
-    raft_types::{Entry, LogId, Snapshot, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig},
+    raft_types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
 /// Entries wait for a flush once the overlay of a table has this many times the size at which a flush starts.
@@ -146,7 +149,12 @@ impl<S: StateMachine> StateStore<S> {
         S::table(&view).is_some_and(|table| table.has_base() && table.overlay_bytes() >= self.max_overlay)
     }
 
-    async fn apply_entries(&self, entries: Vec<Entry<S>>) -> Result<Vec<Vec<S::Outcome>>, StorageFault> {
+    /// Returns the outcomes of each entry.
+    pub(crate) async fn apply_entries(
+        &self,
+        entries: impl IntoIterator<Item = Entry<S>>,
+    ) -> Result<Vec<Vec<S::Outcome>>, StorageFault> {
+        let entries: Vec<_> = entries.into_iter().collect();
         if self.is_overlay_full() {
             // A flush that is running may free enough.
             drop(self.current.table_lock.lock().await);
@@ -197,20 +205,26 @@ impl<S: StateMachine> StateStore<S> {
 }
 
 impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
+    type SnapshotData = SnapshotFile;
     type SnapshotBuilder = SnapshotBuilder<S>;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = self.current.state.lock().await;
         Ok((state.applied, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Vec<S::Outcome>>, StorageError>
+    /// Clients get their outcomes once the new state is published.
+    async fn apply<E>(&mut self, entries: E) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<S>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        E: Stream<Item = io::Result<EntryResponder<TypeConfig<S>>>> + Unpin + OptionalSend,
     {
-        let applied = self.apply_entries(entries.into_iter().collect()).await;
-        Ok(applied.map_err(|fault| StorageIOError::write_state_machine(any_error(fault)))?)
+        let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
+        for (outcomes, responder) in self.apply_entries(entries).await?.into_iter().zip(responders) {
+            if let Some(responder) = responder {
+                responder.send(outcomes);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<S> {
@@ -219,13 +233,8 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
         SnapshotBuilder { current: Arc::clone(&self.current), state, applied: self.applied() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, StorageError> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: Box<SnapshotFile>) -> Result<(), StorageError> {
-        let installed = self.install(meta.clone(), *file).await;
-        installed.map_err(|fault| StorageIOError::write_snapshot(Some(meta.signature()), any_error(fault)))?;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: SnapshotFile) -> io::Result<()> {
+        self.install(meta.clone(), file).await?;
         let last_index = meta.last_log_id.map(|id| id.index);
         info!(state = S::NAME, last_index, "installed a snapshot from the leader");
         Ok(())
@@ -235,18 +244,17 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
     /// atomically.
     ///
     /// A damaged file is not a reason to stop: another one is built from the state in memory.
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<S>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         if let Some((meta, file)) = self.current.snapshot.with_table() {
-            return Ok(Some(Snapshot::<S> { meta, snapshot: Box::new(file) }));
+            return Ok(Some(Snapshot { meta, snapshot: file }));
         }
 
         let disk = self.current.disk.clone();
         let read =
             move || Ok(disk.files.read_snapshot()?.map(SnapshotFile::new).map(|file| (file.describe::<S>(), file)));
-        let found = self.current.workers.state.run(read).await;
-        match found.map_err(|fault| StorageIOError::read_snapshot(None, any_error(fault)))? {
+        match self.current.workers.state.run(read).await? {
             None => Ok(None),
-            Some((Ok(meta), file)) => Ok(Some(Snapshot::<S> { meta, snapshot: Box::new(file) })),
+            Some((Ok(meta), file)) => Ok(Some(Snapshot { meta, snapshot: file })),
             Some((Err(error), file)) => {
                 // Unless the first flush has just replaced it.
                 if read_pointer(file.bytes()).is_none() {
@@ -259,7 +267,9 @@ impl<S: StateMachine> RaftStateMachine<TypeConfig<S>> for StateStore<S> {
 }
 
 impl<S: StateMachine> RaftSnapshotBuilder<TypeConfig<S>> for SnapshotBuilder<S> {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<S>, StorageError> {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         if self.state.is_some() {
             tokio::time::sleep_until(self.current.snapshot.next_build()).await;
         }
@@ -268,17 +278,17 @@ impl<S: StateMachine> RaftSnapshotBuilder<TypeConfig<S>> for SnapshotBuilder<S> 
 }
 
 impl<S: StateMachine> SnapshotBuilder<S> {
-    async fn build(&self) -> Result<Snapshot<S>, StorageError> {
+    async fn build(&self) -> io::Result<Snapshot> {
         let built = match &self.state {
             Some(state) => self.encode(state.clone()).await,
             None => self.flush().await,
         };
-        Ok(built.map_err(|fault| StorageIOError::write_snapshot(None, any_error(fault)))?)
+        Ok(built?)
     }
 
     /// A conversion waits for space, while the previous snapshot and the log hold the state. If it stopped the replica,
     /// the next start would only try the same.
-    async fn flush(&self) -> Result<Snapshot<S>, StorageFault> {
+    async fn flush(&self) -> Result<Snapshot, StorageFault> {
         let mut backoff = MIN_CONVERSION_BACKOFF;
         loop {
             let flushed = self.current.flush().await;
@@ -300,7 +310,7 @@ impl<S: StateMachine> SnapshotBuilder<S> {
         }
     }
 
-    async fn encode(&self, state: AppliedState<S>) -> Result<Snapshot<S>, StorageFault> {
+    async fn encode(&self, state: AppliedState<S>) -> Result<Snapshot, StorageFault> {
         let disk = self.current.disk.clone();
         let snapshot = Arc::clone(&self.current.snapshot);
         let build = move || {
@@ -308,7 +318,7 @@ impl<S: StateMachine> SnapshotBuilder<S> {
             let (meta, file) = SnapshotFile::encode(&state);
             snapshot.store(&disk, &meta, &file)?;
             snapshot.pause_after(started.elapsed());
-            Ok(Snapshot::<S> { meta, snapshot: Box::new(file) })
+            Ok(Snapshot { meta, snapshot: file })
         };
         self.current.workers.snapshot.run(build).await
     }

@@ -32,7 +32,7 @@ fn without_lock_wait() -> StorageConfig {
 }
 
 fn log_id(term: u64, index: u64) -> LogId {
-    LogId::new(LeaderId::new(term, 1), index)
+    LogId::new(LeaderId { term, node_id: 1 }, index)
 }
 
 fn blank(term: u64, index: u64) -> CounterEntry {
@@ -50,7 +50,7 @@ fn additions(index: u64, amounts: &[u64]) -> CounterEntry {
 /// Appends entries and applies them, like a leader with a quorum.
 async fn commit(storage: &mut CounterStorage, entries: Vec<CounterEntry>) -> Vec<Vec<u64>> {
     storage.log.blocking_append(entries.clone()).await.unwrap();
-    storage.state.apply(entries).await.unwrap()
+    storage.state.apply_entries(entries).await.unwrap()
 }
 
 fn total(storage: &CounterStorage) -> u64 {

@@ -31,8 +31,8 @@ impl Watermark {
     }
 
     pub(crate) fn encode(&self) -> [u8; USED_BYTES] {
-        let vote = self.vote.unwrap_or_default();
-        let last = self.last.unwrap_or_default();
+        let vote = self.vote.unwrap_or(Vote::new(0, 0));
+        let last = self.last.unwrap_or(LogId::new(LeaderId { term: 0, node_id: 0 }, 0));
         let flags =
             u32::from(self.vote.is_some()) | u32::from(vote.committed) << 1 | u32::from(self.last.is_some()) << 2;
         let numbers = [
@@ -69,7 +69,7 @@ impl Watermark {
         let flags = word(8)?;
         let mut vote = Vote::new(number(1)?, number(2)?);
         vote.committed = flags & 2 != 0;
-        let last = LogId::new(LeaderId::new(number(3)?, number(4)?), number(5)?);
+        let last = LogId::new(LeaderId { term: number(3)?, node_id: number(4)? }, number(5)?);
         Some(Self { count: number(0)?, vote: (flags & 1 != 0).then_some(vote), last: (flags & 4 != 0).then_some(last) })
     }
 }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     fn watermark(count: u64) -> Watermark {
-        let last = Some(LogId::new(LeaderId::new(3, 1), 7));
+        let last = Some(LogId::new(LeaderId { term: 3, node_id: 1 }, 7));
         Watermark { count, vote: Some(Vote::new_committed(4, 2)), last }
     }
 

@@ -1,5 +1,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Weak,
     time::Duration,
 };
 
@@ -24,10 +25,15 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Default)]
 struct MemoryNetwork {
     nodes: Arc<Mutex<BTreeMap<NodeId, Routes>>>,
+    /// A member whose link is so slow that no heartbeat passes beside a table.
+    congested: Arc<Mutex<Weak<RaftGroup<KeySpaceState>>>>,
 }
 
 impl PeerNetwork for MemoryNetwork {
     fn channel(&self, peer: NodeId) -> Result<PeerChannel, Status> {
+        if self.congested.lock().upgrade().is_some_and(|group| group.member().node == peer && group.is_receiving()) {
+            return Err(Status::unavailable("congested"));
+        }
         self.nodes.lock().get(&peer).cloned().map(box_channel).ok_or_else(|| Status::unavailable("down"))
     }
 }
@@ -125,6 +131,7 @@ async fn a_voter_does_not_campaign_while_it_receives_a_table_for_many_election_t
     }
     let term = leader.group.term();
     let third = start_on(third.disk, 3, &network, Duration::from_millis(250)).await;
+    *network.congested.lock() = Arc::downgrade(&third.group);
 
     assert!(third.group.wait_until_applied(leader.group.applied_index(), Instant::now() + TIMEOUT).await);
     assert_eq!((leader.group.term(), third.disk.counters().installs), (term, 2));

@@ -64,13 +64,13 @@ impl AcknowledgingNode {
             }
             StorageRequest::Truncate(count) => {
                 let kept = self.log.len().saturating_sub(count).max(self.applied);
-                let Some(first) = self.log.get(kept) else { return };
-                self.storage.log.truncate(first.log_id).await.unwrap();
                 self.log.truncate(kept);
+                let last = self.log.last().map(|entry| entry.log_id).or(self.purged);
+                self.storage.log.truncate_after(last).await.unwrap();
             }
             StorageRequest::Apply(count) => {
                 let end = self.log.len().min(self.applied + count);
-                self.storage.state.apply(self.log[self.applied..end].to_vec()).await.unwrap();
+                self.storage.state.apply_entries(self.log[self.applied..end].to_vec()).await.unwrap();
                 self.applied = end;
             }
             StorageRequest::Purge(count) => {
@@ -86,9 +86,9 @@ impl AcknowledgingNode {
 
     async fn check_after_power_cut(&self) {
         let mut found = open_memory(&self.disk.after_power_cut());
-        assert_eq!(found.log.read_vote().await.unwrap(), self.vote, "the vote");
+        assert_eq!(found.log.reader().read_vote().await.unwrap(), self.vote, "the vote");
         assert_eq!(found.log.get_log_state().await.unwrap().last_purged_log_id, self.purged, "where the log begins");
-        assert_eq!(found.log.try_get_log_entries(0..).await.unwrap(), self.log, "the log");
+        assert_eq!(found.log.reader().try_get_log_entries(0..).await.unwrap(), self.log, "the log");
     }
 }
 

@@ -54,12 +54,12 @@ async fn a_killed_process_leaves_everything_that_it_acknowledged() {
     copy_directory(&dir.path().join("a"), &dir.path().join("b"));
 
     let mut found = open_counter(&dir.path().join("b")).unwrap();
-    assert_eq!(found.log.read_vote().await.unwrap(), Some(Vote::new_committed(1, 1)));
+    assert_eq!(found.log.reader().read_vote().await.unwrap(), Some(Vote::new_committed(1, 1)));
     let state = found.log.get_log_state().await.unwrap();
     assert_eq!((state.last_purged_log_id, state.last_log_id), (None, Some(log_id(1, 4))));
-    let entries = found.log.try_get_log_entries(0..).await.unwrap();
+    let entries = found.log.reader().try_get_log_entries(0..).await.unwrap();
     assert_eq!(entries.len(), 5);
-    assert_eq!(entries, storage.log.try_get_log_entries(0..).await.unwrap());
+    assert_eq!(entries, storage.log.reader().try_get_log_entries(0..).await.unwrap());
     assert_eq!(found.state.applied_state().await.unwrap(), storage.state.applied_state().await.unwrap());
     assert_eq!(**found.view.borrow(), **storage.view.borrow());
     assert_eq!(*found.applied.borrow(), 3);
@@ -109,7 +109,7 @@ async fn a_gap_behind_the_last_synced_write_loses_nothing_that_was_acknowledged(
     let large = additions(5, &[1; 1_000]);
     storage.log.blocking_append([large.clone()]).await.unwrap();
     // Applying does not sync, and writes some 20 KB here.
-    storage.state.apply([blank(1, 4), large]).await.unwrap();
+    storage.state.apply_entries([blank(1, 4), large]).await.unwrap();
     let torn = dir.path().join("b");
     copy_directory(&dir.path().join("a"), &torn);
     let path = write_ahead_log(&torn);
@@ -119,7 +119,7 @@ async fn a_gap_behind_the_last_synced_write_loses_nothing_that_was_acknowledged(
     fs::write(&path, bytes).unwrap();
 
     let mut found = open_counter(&torn).unwrap();
-    assert_eq!(found.log.read_vote().await.unwrap(), Some(Vote::new_committed(1, 1)));
+    assert_eq!(found.log.reader().read_vote().await.unwrap(), Some(Vote::new_committed(1, 1)));
     assert_eq!(found.log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 5)));
     assert_eq!(*found.applied.borrow(), 3, "the entries are applied again from the log");
 }
@@ -143,7 +143,11 @@ async fn a_flipped_byte_in_the_write_ahead_log_is_never_a_silent_loss() {
             Err(StorageOpenError::Damaged { .. }) => refused += 1,
             Err(error) => panic!("byte {position}: {error:?}"),
             Ok(mut found) => {
-                assert_eq!(found.log.read_vote().await.unwrap(), Some(Vote::new_committed(1, 1)), "byte {position}");
+                assert_eq!(
+                    found.log.reader().read_vote().await.unwrap(),
+                    Some(Vote::new_committed(1, 1)),
+                    "byte {position}"
+                );
                 let last = found.log.get_log_state().await.unwrap().last_log_id;
                 assert_eq!(last, Some(log_id(1, 4)), "byte {position}");
             }
@@ -160,7 +164,7 @@ async fn acknowledged_votes_and_entries_survive_a_power_cut() {
     drop(storage);
     disk.cut_power();
     let mut storage = open_memory(&disk);
-    assert_eq!(storage.log.read_vote().await.unwrap(), Some(Vote::new(3, 1)), "it could vote twice in a term");
+    assert_eq!(storage.log.reader().read_vote().await.unwrap(), Some(Vote::new(3, 1)), "it could vote twice in a term");
     storage.log.blocking_append([blank(3, 0)]).await.unwrap();
     drop(storage);
     disk.cut_power();
@@ -181,7 +185,7 @@ async fn a_power_cut_loses_effects_and_applied_index_together() {
     let mut storage = open_memory(&disk);
     assert_eq!(storage.state.applied_state().await.unwrap().0, None, "applying does not sync");
     assert_eq!(storage.log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 2)), "appending does");
-    storage.state.apply(entries).await.unwrap();
+    storage.state.apply_entries(entries).await.unwrap();
     assert_eq!(total(&storage), 6);
 }
 
@@ -209,13 +213,13 @@ async fn entries_are_purged_only_after_they_were_applied() {
     let mut storage = open_memory(&disk);
     storage.log.purge_only_applied(storage.applied.clone());
     storage.log.blocking_append((0..4).map(|index| blank(1, index))).await.unwrap();
-    storage.state.apply((0..3).map(|index| blank(1, index))).await.unwrap();
-    let Storage { mut log, mut state, .. } = storage;
+    storage.state.apply_entries((0..3).map(|index| blank(1, index))).await.unwrap();
+    let Storage { mut log, state, .. } = storage;
     let mut purge = Box::pin(log.purge(log_id(1, 3)));
     assert!(futures::poll!(&mut purge).is_pending(), "entry 3 is not applied yet");
     let mut found = open_memory(&disk.after_power_cut());
     assert_eq!(found.log.get_log_state().await.unwrap().last_purged_log_id, None);
-    state.apply([blank(1, 3)]).await.unwrap();
+    state.apply_entries([blank(1, 3)]).await.unwrap();
     purge.await.unwrap();
 
     drop(state);
@@ -228,7 +232,7 @@ async fn a_truncated_end_of_the_log_does_not_return() {
     let disk = MemoryDisk::new();
     let mut storage = open_memory(&disk);
     storage.log.blocking_append((0..6).map(|index| blank(1, index))).await.unwrap();
-    storage.log.truncate(log_id(1, 3)).await.unwrap();
+    storage.log.truncate_after(Some(log_id(1, 2))).await.unwrap();
     assert_eq!(storage.log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 2)));
     drop(storage);
     disk.cut_power();
@@ -239,7 +243,7 @@ async fn a_truncated_end_of_the_log_does_not_return() {
     disk.cut_power();
     let mut storage = open_memory(&disk);
     assert_eq!(storage.log.get_log_state().await.unwrap().last_log_id, Some(log_id(2, 3)));
-    storage.log.truncate(log_id(1, 0)).await.unwrap();
+    storage.log.truncate_after(None).await.unwrap();
     assert_eq!(open_memory(&disk).log.get_log_state().await.unwrap().last_log_id, None);
 }
 
@@ -251,11 +255,11 @@ async fn a_failing_disk_acknowledges_nothing() {
     disk.fail_after(Some(0));
     assert!(storage.log.blocking_append([blank(1, 1)]).await.is_err());
     assert!(storage.log.save_vote(&Vote::new(2, 1)).await.is_err());
-    assert!(storage.log.truncate(log_id(1, 0)).await.is_err());
+    assert!(storage.log.truncate_after(None).await.is_err());
     assert!(storage.log.purge(log_id(1, 0)).await.is_err());
-    assert!(storage.state.apply([blank(1, 0)]).await.is_err());
+    assert!(storage.state.apply_entries([blank(1, 0)]).await.is_err());
     assert_eq!(*storage.applied.borrow(), 0);
-    assert_eq!(storage.log.read_vote().await.unwrap(), None);
+    assert_eq!(storage.log.reader().read_vote().await.unwrap(), None);
     assert_eq!(storage.log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 0)));
     disk.fail_after(None);
     drop(storage);

@@ -83,7 +83,7 @@ async fn swapped_and_reappeared_rows_are_detected() {
     let disk = disk_with_ten_entries().await;
     let old = log_row(&disk, 8);
     let mut storage = open_memory(&disk);
-    storage.log.truncate(log_id(2, 7)).await.unwrap();
+    storage.log.truncate_after(Some(log_id(2, 6))).await.unwrap();
     let addition = |index| CounterEntry { log_id: log_id(2, index), ..additions(index, &[1]) };
     storage.log.blocking_append([addition(7), addition(8), addition(9)]).await.unwrap();
     drop(storage);
@@ -104,7 +104,7 @@ async fn a_state_that_the_log_does_not_cover_is_refused() {
     let disk = MemoryDisk::new();
     let mut storage = open_memory(&disk);
     commit(&mut storage, vec![blank(0, 0), additions(1, &[1]), additions(2, &[1])]).await;
-    storage.log.truncate(log_id(1, 2)).await.unwrap();
+    storage.log.truncate_after(Some(log_id(1, 1))).await.unwrap();
     drop(storage);
     assert!(damage(&disk).contains("entry 2 of term 1 applied"));
 

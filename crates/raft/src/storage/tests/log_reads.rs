@@ -13,7 +13,7 @@ async fn each_batch_is_answered_in_order_and_published_once() {
     let mut storage = open_memory(&MemoryDisk::new());
     let mut view = storage.view.clone();
     let mut applied = storage.applied.clone();
-    let voters = Membership::new(vec![BTreeSet::from([1])], ());
+    let voters = Membership::new_with_defaults(vec![BTreeSet::from([1])], None);
     let entries = vec![
         CounterEntry::new_membership(log_id(0, 0), voters.clone()),
         additions(1, &[3, 4]),
@@ -53,7 +53,7 @@ async fn a_leader_that_is_replaced_while_it_sends_finds_nothing_to_send() {
     storage.log.purge(log_id(1, 3)).await.unwrap();
     assert_eq!(reader.limited_get_log_entries(3, 6).await.unwrap(), [], "never with a gap before the first");
     assert_eq!(reader.limited_get_log_entries(4, 6).await.unwrap().len(), 2);
-    storage.log.truncate(log_id(1, 4)).await.unwrap();
+    storage.log.truncate_after(Some(log_id(1, 3))).await.unwrap();
     assert_eq!(reader.limited_get_log_entries(4, 6).await.unwrap(), []);
 }
 
@@ -63,12 +63,12 @@ async fn the_end_of_the_log_is_read_from_memory_as_it_is_on_disk() {
     let mut storage = open_memory(&disk);
     storage.log.blocking_append((0..6).map(|index| blank(1, index))).await.unwrap();
     let mut reader = storage.log.get_log_reader().await;
-    storage.log.truncate(log_id(1, 3)).await.unwrap();
+    storage.log.truncate_after(Some(log_id(1, 2))).await.unwrap();
     storage.log.blocking_append((3..5).map(|index| blank(2, index))).await.unwrap();
     let in_memory = reader.try_get_log_entries(1..).await.unwrap();
     let terms: Vec<_> = in_memory.iter().map(|entry| entry.log_id.leader_id.term).collect();
     assert_eq!(terms, [1, 1, 2, 2], "without the truncated ones");
-    assert_eq!(open_memory(&disk).log.try_get_log_entries(1..).await.unwrap(), in_memory);
+    assert_eq!(open_memory(&disk).log.reader().try_get_log_entries(1..).await.unwrap(), in_memory);
     for index in 0..5 {
         disk.delete_row(Table::Log, log_chain::row_key(index));
     }

@@ -13,7 +13,7 @@ use crate::{
 const LEADER_TOTAL: u64 = 210;
 
 /// The snapshot of a leader with entries up to index 2.
-async fn leader_snapshot() -> Snapshot<Counter> {
+async fn leader_snapshot() -> Snapshot {
     let mut storage = open_memory(&MemoryDisk::new());
     let amounts: Vec<u64> = (1..=20).collect();
     commit(&mut storage, vec![blank(0, 0), additions(1, &amounts[..10]), additions(2, &amounts[10..])]).await;
@@ -113,7 +113,7 @@ async fn a_failed_install_keeps_the_old_state() {
     let mut damaged = snapshot.snapshot.bytes().to_vec();
     let middle = damaged.len() / 2;
     damaged[middle] ^= 1;
-    let damaged = Box::new(SnapshotFile::new(damaged.into()));
+    let damaged = SnapshotFile::new(damaged.into());
     assert!(follower.state.install_snapshot(&snapshot.meta, damaged).await.is_err());
     assert_eq!(total(&follower), 5);
     assert_eq!(total(&open_memory(&disk)), 5);
