@@ -44,6 +44,7 @@ mod replica_progress; // whether a replica makes progress
 mod rollback; // whether a peer's disk lacks what the peer has acknowledged
 mod shrink_detector; // when a table gives back the space of deleted rows
 mod snapshot_transfer; // sends and receives a snapshot, with the rows of its table
+mod stale_entries; // entries that contradict a snapshot from the leader
 mod state_machine; // the trait
 mod status; // gRPC statuses with error codes, and what a failed call proves
 pub mod storage; // log, vote, state and snapshot on disk

@@ -217,6 +217,9 @@ impl<S: StateMachine> RaftGroup<S> {
             Err(status) if file.table().is_some() => return Err(self.refuse_slowly(status).await),
             checked => checked?,
         }
+        if let Some(last) = meta.last_log_id {
+            self.delete_stale_entries(vote, last).await.map_err(|error| raft_stopped(&error))?;
+        }
         let snapshot = Snapshot { meta, snapshot: file };
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let reply = installed.map_err(|fatal| raft_stopped(&fatal))?;

@@ -3,6 +3,8 @@
 
 #[path = "group/lag.rs"]
 mod lag;
+#[path = "group/recovery.rs"]
+mod recovery;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

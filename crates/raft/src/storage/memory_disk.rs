@@ -60,6 +60,8 @@ struct DiskContent {
     refused: RefusedWrites,
     /// The next snapshot is the last write that succeeds.
     fails_after_snapshot: bool,
+    /// The next synced write of rows reaches only the page cache, and all later writes fail.
+    fails_next_sync: bool,
     counters: DiskCounters,
 }
 
@@ -160,6 +162,11 @@ impl MemoryDisk {
     /// Lets writes succeed up to the next snapshot file and fails all later ones, so that the rows cannot follow it.
     pub fn fail_after_snapshot(&self) {
         self.0.lock().fails_after_snapshot = true;
+    }
+
+    /// Lets the next sync of rows fail after its write, as if the process had died there, and all later writes.
+    pub fn fail_next_sync(&self) {
+        self.0.lock().fails_next_sync = true;
     }
 
     /// Lets the disk be full for a time; `None` ends that.
@@ -322,6 +329,10 @@ impl RowStore for MemoryDisk {
         }
         content.unsynced.push(UnsyncedWrite::Rows(changes));
         if durability == Durability::Synced {
+            if mem::take(&mut content.fails_next_sync) {
+                content.writes_left = Some(0);
+                return content.begin_write(WriteTarget::Log);
+            }
             // A sync includes all previous writes.
             for write in mem::take(&mut content.unsynced) {
                 content.synced.write(write);
