@@ -52,7 +52,8 @@ pub struct Config {
     /// Time for a change or a fresh read. Then the client gets 503, or `outcome_unknown`.
     #[serde(with = "humantime_serde")]
     pub longest_wait: Duration,
-    /// Time limit for the leader's reply to a forwarded request, before the next attempt.
+    /// Time limit for the leader's reply to a forwarded request, before the next attempt. A change waits longer while
+    /// the node is in contact with that leader.
     #[serde(with = "humantime_serde")]
     pub forward_timeout: Duration,
     /// Backoff before the next attempt, which doubles up to eight times this.

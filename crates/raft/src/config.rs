@@ -49,7 +49,8 @@ pub struct GroupConfig {
     pub reads_in_flight: usize,
     /// Upper limit for the deadline of a proposal or a read.
     pub longest_wait: Duration,
-    /// Time limit for the leader's reply to a forwarded request, before the next attempt.
+    /// Time limit for the leader's reply to a forwarded request, before the next attempt. A proposal waits longer while
+    /// this node is in contact with that leader.
     pub forward_timeout: Duration,
     /// The first pause between two attempts. It doubles up to eight times this.
     pub retry_pause: Duration,

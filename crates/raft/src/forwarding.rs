@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use onrush_types::{NodeId, to_millis};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::Status;
 
 use crate::{
@@ -24,20 +24,23 @@ impl<S: StateMachine> RaftGroup<S> {
     ) -> Result<CommittedBatch<S>, CallFailure> {
         let channel = self.network.channel(leader).map_err(|status| CallFailure::not_sent(status.message()))?;
         let client = CatalogClient::new(channel).max_decoding_message_size(self.config.max_message_bytes());
-        let deadline = deadline.min(Instant::now() + self.config.forward_timeout);
+        let due = deadline.min(Instant::now() + self.config.forward_timeout);
         let request = CommitRequest {
             commands: commands.iter().map(|command| Bytes::from(S::encode_command(command))).collect(),
             timeout_ms: to_millis(deadline.saturating_duration_since(Instant::now())),
             group: self.member.group.0,
         };
-        let send = self.proposals.leader_clocks.send(leader, expiry.min(deadline), move |dated| {
+        let send = self.proposals.leader_clocks.send(leader, expiry.min(due), move |dated| {
             let mut client = client.clone();
             let request = dated.map(|()| request.clone());
             async move { client.commit(request).await }
         });
-        let reply = match timeout_at(deadline, send).await {
-            Ok(reply) => reply.map_err(|status| self.classify_failure(&status))?.into_inner(),
-            Err(_) => return Err(CallFailure::Unknown { why: no_reply(leader) }),
+        let reply = tokio::select! {
+            biased;
+            reply = send => reply.map_err(|status| self.classify_failure(&status))?.into_inner(),
+            _ = timeout_at(deadline, self.wait_until_lost(leader, due)) => {
+                return Err(CallFailure::Unknown { why: no_reply(leader) });
+            }
         };
         let outcomes: Result<Vec<_>, _> = reply.outcomes.into_iter().map(S::decode_outcome).collect();
         match outcomes {
@@ -46,6 +49,15 @@ impl<S: StateMachine> RaftGroup<S> {
                 Err(CallFailure::Unknown { why: format!("node {leader} replied with another number of outcomes") })
             }
             Err(error) => Err(CallFailure::Unknown { why: format!("invalid reply of node {leader}: {error}") }),
+        }
+    }
+
+    /// Waits until `due`, and then for as long as this node is in contact with the leader. Another attempt would only
+    /// add to the work of slow disks.
+    async fn wait_until_lost(&self, leader: NodeId, due: Instant) {
+        sleep_until(due).await;
+        while self.leader() == Some(leader) && self.has_quorum() && !self.is_cut_off() {
+            sleep(self.config.heartbeat).await;
         }
     }
 

@@ -155,6 +155,18 @@ async fn a_leader_hands_over_only_to_a_better_one_that_reaches_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn forwarded_writes_succeed_while_every_disk_is_slow() {
+    let voters = Voters::start().await;
+    // Each write waits twice.
+    voters.disk_delays.iter().for_each(|delay| *delay.lock() = Duration::from_millis(300));
+    for request in 1..=10 {
+        let deadline = Instant::now() + config().longest_wait;
+        let written = voters.nodes[1].group.propose(vec![Addition { request, amount: 1 }], deadline).await;
+        assert_eq!(written.unwrap().outcomes, [request]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_with_a_slow_disk_hands_over_only_to_a_voter_with_a_fast_one() {
     for (follower_delay_ms, stays) in [(0, false), (130, true)] {
         let voters = Voters::start().await;
