@@ -53,6 +53,15 @@ impl OnrushVersion {
         Self { exe: EXE.into(), settings: format!("{ELECTION_SETTINGS}rise-after = '1s'\n") }
     }
 
+    /// Stays at the previous cluster version, and keeps so little of each log that a new member needs snapshots.
+    fn with_short_logs(self) -> Self {
+        let settings = format!(
+            "{ELECTION_SETTINGS}highest-level = {OLD_LEVEL}\nsnapshot-every = 4\nkeep-behind-snapshot = 1\n\
+             [tune.stores]\nsnapshot-every = 4\n"
+        );
+        Self { settings, ..self }
+    }
+
     fn install(&self, member: &mut Member) {
         member.exe = Some(self.exe.clone());
         member.config = member.dir().with_extension("toml");
@@ -189,6 +198,60 @@ async fn two_versions_work_together_until_the_cluster_version_is_raised() {
     assert!(acknowledged.len() > 10 && calls.len() > 1_000, "too few deploys or calls");
     let failed: Vec<_> = calls.iter().filter(|call| call.status != Some(200)).collect();
     assert!(failed.is_empty(), "{} of {} calls failed, such as {:?}", failed.len(), calls.len(), failed[0]);
+}
+
+/// The catalog, the keys, the names of objects, and the calls.
+const GROUPS: usize = 4;
+
+/// One version forms every group and leads it. Two nodes of the other version join by snapshots, and take over.
+async fn check_snapshots_between(founder: OnrushVersion, joiner: OnrushVersion) {
+    let mut cluster = Cluster::new(EXE, 1, "");
+    founder.with_short_logs().install(&mut cluster.members[0]);
+    cluster.start_all().await;
+    for round in 0..12 {
+        cluster.deploy(0, "hello", "hello", &["--env", &format!("ROUND={round}")]).await;
+        send(&cluster, 0, Method::POST, "calls?function=hello", "").await;
+        for kind in ["keys", "objects"] {
+            send(&cluster, 0, Method::PUT, &format!("{kind}/s/first"), "first").await;
+        }
+    }
+
+    let joiner = joiner.with_short_logs();
+    for name in ["n2", "n3"] {
+        let mut member = Member::new(name, cluster.root());
+        joiner.install(&mut member);
+        cluster.members.push(member);
+    }
+    cluster.start_all().await;
+    let has_all_voters = |status: &Value| {
+        let groups = status["groups"].as_array().expect("groups");
+        let has_three = |group: &&Value| group["voters"].as_array().is_some_and(|voters| voters.len() == 3);
+        groups.iter().filter(has_three).count() == GROUPS
+    };
+    cluster.status_until(0, "three voters in each group", TIMEOUT, has_all_voters).await;
+    check_stores(&cluster, 1).await;
+    for member in &mut cluster.members[1..] {
+        let log = member.running().log();
+        assert!(log.matches("installed a snapshot from the leader").count() >= GROUPS, "{log}");
+    }
+
+    assert_eq!(cluster.members[0].terminate().await, 0);
+    cluster.deploy(1, "later", "hello", &[]).await;
+    send(&cluster, 2, Method::PUT, "keys/s/later", "later").await;
+    cluster.restart(0).await;
+    assert_eq!(send(&cluster, 0, Method::GET, "keys/s/later", "").await, "later");
+    assert!(cluster.onrush(0, &["list", "--fresh"]).await.success().contains("later"));
+    check_stores(&cluster, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_new_version_joins_groups_of_the_old_one_by_snapshots() {
+    check_snapshots_between(OnrushVersion::old(), OnrushVersion::new()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_version_joins_groups_of_the_new_one_by_snapshots() {
+    check_snapshots_between(OnrushVersion::new(), OnrushVersion::old()).await;
 }
 
 /// Sends a request to a node's API, and returns the body of its successful response.
