@@ -50,7 +50,8 @@ apply_patch() {
   (cd "$tree" && GIT_CEILING_DIRECTORIES=$work git apply "$@" "$(patch_of "$name")")
 }
 
-# run_test NAME [--no-run]: runs a mutant's test, or only compiles it. The output is in $work/log.
+# run_test NAME [--no-run]: runs a mutant's test, or only compiles it. The output is in $work/log. With
+# onrush-features, the dependencies have the features of the copied build.
 run_test() {
   local words status=0 limit=(timeout "$test_timeout")
   [[ $* == *--no-run ]] && limit=()
@@ -58,8 +59,8 @@ run_test() {
   shift
   local test=${words[-1]}
   unset 'words[-1]'
-  (cd "$tree" && CARGO_TARGET_DIR=$work/build "${limit[@]}" cargo test --locked "${words[@]}" "$@" -- --exact "$test") \
-    >"$work/log" 2>&1 </dev/null || status=$?
+  (cd "$tree" && CARGO_TARGET_DIR=$work/build "${limit[@]}" \
+    cargo test --locked -p onrush-features "${words[@]}" "$@" -- --exact "$test") >"$work/log" 2>&1 </dev/null || status=$?
   return "$status"
 }
 
