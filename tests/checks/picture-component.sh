@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares the results of the picture component with Pillow, and sends it bad files.
+# Compares the results of the picture component with Pillow, reads its text, and sends it bad files.
 #
 #   tests/checks/picture-component.sh ONRUSH [TEST...]      ONRUSH: the binary of the node
 set -euo pipefail
@@ -16,6 +16,8 @@ source "$root/scripts/lib/node.sh"
 
 [[ -f /usr/share/fonts/truetype/dejavu/DejaVuSerif.ttf ]] || need_packages "to render text" fonts-dejavu-core
 [[ -f /usr/share/fonts/truetype/noto/NotoColorEmoji.ttf ]] || need_packages "to render emoji" fonts-noto-color-emoji
+[[ -f /usr/share/fonts/truetype/noto/NotoSansThai-Regular.ttf ]] || need_packages "to render scripts" fonts-noto-core
+[[ -f /usr/share/fonts/opentype/noto/NotoSansCJK-Regular.ttc ]] || need_packages "to render Chinese" fonts-noto-cjk
 use_venv python "$root/tests/programs/python.txt"
 start_node "$binary" --insecure
 # As an ordinary function, with the memory that the built-in one has.

@@ -61,6 +61,10 @@ class Component:
         return read(self.file(source, *transforms, **output))
 
 
+# The tests set its URL when they start.
+component = Component("")
+
+
 def read(file: bytes | RefusedError) -> Image.Image:
     if isinstance(file, RefusedError):
         raise file

@@ -9,22 +9,22 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from component_api import Component, RefusedError, psnr, read
+from component_api import RefusedError, component, psnr, read
 from PIL import ExifTags, Image, ImageCms, ImageOps, ImageStat
+from text_cases import Documents, Emoji, Lines, Scripts
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
 import image_samples as samples
 from image_samples import photo, save
 
+__all__ = ["Documents", "Emoji", "Lines", "Scripts"]
+
 DEJAVU = Path("/usr/share/fonts/truetype/dejavu")
-# The first has no Arabic, and only the last has Chinese.
+# The first has no Arabic.
 SERIF, SANS = ((DEJAVU / name).read_bytes() for name in ("DejaVuSerif.ttf", "DejaVuSans.ttf"))
-CHINESE = (samples.ROOT / "examples/image-service/font/watermark.ttf").read_bytes()
 EMOJI = Path("/usr/share/fonts/truetype/noto/NotoColorEmoji.ttf").read_bytes()
 FORMATS = ("jpeg", "png", "webp", "gif")
 LANCZOS = Image.Resampling.LANCZOS
-
-component = Component(sys.argv.pop(1))
 
 
 def jpeg(size: tuple[int, int] = (320, 213), **options: Any) -> bytes:
@@ -281,15 +281,6 @@ class Svg(Case):
     def text(self, content: str, *fonts: bytes) -> Image.Image:
         return component.picture(svg(f'<text y="60" font-size="30">{content}</text>'), fonts=fonts, background="#fff")
 
-    def test_each_script_finds_its_font(self) -> None:
-        # The ligature in the second word changes the number of glyphs, and no font has the first character.
-        named = '<tspan font-family="DejaVu Sans">سلام</tspan> <tspan font-family="WenQuanYi Micro Hei">你好</tspan>'
-        lead = '<tspan font-family="DejaVu Sans">\u200b</tspan>'
-        expected = self.text(f"{lead}\U0010fffd Hi &amp; {named}", SERIF, SANS, CHINESE)
-        self.assert_like(self.text("\U0010fffd Hi &amp; سلام 你好", SERIF, SANS, CHINESE), expected, 99)
-        for fewer in [(SERIF, SANS), (SERIF, CHINESE)]:
-            self.assertLess(psnr(self.text("\U0010fffd Hi &amp; سلام 你好", *fewer), expected), 30)
-
     def test_no_letter_is_lost_beside_a_ligature_of_another_font(self) -> None:
         def width(text: str) -> int:
             box = ImageOps.invert(self.text(f"\U0010fffd|{text}|", SERIF, EMOJI, SANS).convert("L")).getbbox()
@@ -312,6 +303,7 @@ class Svg(Case):
     def test_text_needs_a_font(self) -> None:
         self.assert_refused("422 missing_font", svg("<text>a</text>"))
         self.assert_refused("422 missing_font.*WOFF", svg("<text>a</text>"), fonts=[b"wOF2" + bytes(99)])
+        component.picture(svg("<text> <tspan/> </text>"))
 
     def test_photos_are_upright_sharp_and_in_srgb(self) -> None:
         file = jpeg((1200, 800), exif=samples.exif(6), icc_profile=samples.display_p3())
@@ -326,6 +318,51 @@ class Svg(Case):
         file = b"\n<?xml version='1.0'?>" + svg('<rect width="1" height="2" fill="red" opacity=".5"/>', (2, 2))
         found = component.picture(file, {"width": 200, "fit": "contain"})
         self.assertEqual([found.getpixel((x, 50)) for x in (99, 100)], [(255, 0, 0, 128), (0, 0, 0, 0)])
+
+    def test_a_drawing_has_the_requested_size(self) -> None:
+        file = svg('<rect width="1" height="2" fill="red"/>', (2, 2))
+        for transforms in [
+            [{"width": 200}],
+            [{"width": 200, "height": 900}],
+            [{"width": 200, "height": 200, "fit": "crop"}],
+            [{"flip": "v"}, {"height": 200}],
+            [{"width": 200}, {"width": 900}],
+        ]:
+            found = component.picture(file, *transforms)
+            self.assertEqual(found.size, (200, 200), transforms)
+            self.assertEqual([found.getpixel((x, 50)) for x in (99, 100)], [(255, 0, 0, 255), (0, 0, 0, 0)])
+
+    def test_other_encodings_are_read(self) -> None:
+        file = svg('<text y="60">é</text>')
+        for encoding, mark in [("utf-16-le", "\ufeff"), ("utf-16-be", "\ufeff"), ("iso-8859-1", "")]:
+            other = f'{mark}<?xml version="1.0" encoding="{encoding}"?>{file.decode()}'.encode(encoding)
+            self.assertEqual(component.file(other, fonts=[SANS]), component.file(file, fonts=[SANS]))
+            self.assertEqual(component.call(other, {"keeps_svg": True}).outputs, [file])
+
+    def test_a_document_that_is_only_scaled_is_kept_without_its_metadata(self) -> None:
+        def kept(file: bytes, *transforms: dict[str, Any]) -> bytes | RefusedError:
+            return component.call(file, {"keeps_svg": True, "transforms": transforms}).outputs[0]
+
+        icon = embed(save(Image.new("RGB", (2, 2)), "PNG"), "")
+        font = "<style>@font-face { src: url(data:font/woff2;base64,AAAA) }</style>"
+        file = svg(f"<text>a</text><foreignObject/>{icon}{font}")
+        self.assertEqual(kept(file, {"width": 40, "height": 10, "fit": "cover"}), file)
+        notes = '<!--a--><?a b?><metadata>a</metadata><g xmlns:e="e" e:path="a"><e:view/><desc>a</desc></g>'
+        self.assertEqual(kept(svg(notes)), svg('<g xmlns:e="e" ></g>'))
+
+        self.assertEqual(read(kept(svg(""), {"width": 9, "height": 9, "fit": "cover"})).size, (9, 9))
+        with_exif = [embed(save(photo(), kind, exif=samples.exif(1)), "") for kind in ("JPEG", "PNG")]
+        for content in [*with_exif, "<style>a { cursor: url('data:image/jpeg;base64,AAAA') }</style>"]:
+            self.assertEqual(read(kept(svg(content))).format, "PNG")
+        self.assertEqual(read(kept(b'<svg width="9" height="9"/>')).format, "PNG")
+
+    def test_an_embedded_document_is_refused_like_any(self) -> None:
+        self.assert_refused("415 unsupported_format.*foreignObject", svg(embed(svg("<foreignObject/>"), "")))
+        self.assert_refused("422 damaged", svg(embed(svg("<g>"), "")))
+        file = svg("")
+        for _ in range(5):
+            file = svg(embed(file, ""))
+        self.assert_refused("413 too_large.*levels", file)
 
     def test_nothing_is_loaded_from_outside(self) -> None:
         for content in [
@@ -355,4 +392,5 @@ class Svg(Case):
 
 
 if __name__ == "__main__":
+    component.url = sys.argv.pop(1)
     unittest.main()

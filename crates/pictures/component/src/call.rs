@@ -10,6 +10,7 @@ use crate::{
     render::{File, Motion, Plan},
     request::Request,
     source::{Decoded, Source},
+    svg,
 };
 
 const MAX_OUTPUTS: usize = 64;
@@ -81,7 +82,7 @@ pub fn answer(body: &mut Body) -> Result<Answer> {
         Source::File { file, header } => make_from_file(file, header, plans, request.master == Some(true))?,
     };
 
-    let format = header.map_or("image/svg+xml", |header| header.format.media_type());
+    let format = header.map_or(svg::MEDIA_TYPE, |header| header.format.media_type());
     let summary = Summary {
         info: Info { format, width: size.0, height: size.1, frames: header.map_or(1, |header| header.frames) },
         decoded,
@@ -128,8 +129,8 @@ fn make_all(plans: Vec<Result<Plan>>, make: impl Fn(&Plan) -> Result<File>) -> V
 
 fn describe(result: &Result<File>) -> Outcome {
     match result {
-        Ok(File { bytes, format, size: (width, height) }) => {
-            Outcome::Made { r#type: format.media_type(), width: *width, height: *height, length: bytes.len() }
+        Ok(File { bytes, media_type, size: (width, height) }) => {
+            Outcome::Made { r#type: media_type, width: *width, height: *height, length: bytes.len() }
         }
         Err(error) => Outcome::Failed { error: error.clone() },
     }

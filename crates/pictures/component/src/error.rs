@@ -38,6 +38,14 @@ impl Error {
         Self::new(415, "unsupported_format", "the SVG has a <foreignObject>, whose HTML is not drawn: use <text>")
     }
 
+    pub fn unsupported_text(what: &str) -> Self {
+        Self::new(415, "unsupported_format", format!("the SVG has text with {what}, which is not drawn"))
+    }
+
+    pub fn unsupported_value(property: &str, value: &str) -> Self {
+        Self::unsupported_text(&format!("\"{property}: {value:.100}\""))
+    }
+
     pub fn missing_font(cause: &str) -> Self {
         Self::new(422, "missing_font", format!("{cause}: list TTF, OTF or TTC files in pictures.fonts"))
     }

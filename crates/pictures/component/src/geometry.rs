@@ -32,7 +32,8 @@ pub struct Step {
 }
 
 impl Step {
-    pub fn new(transform: &Transform, input: Size) -> Result<Self> {
+    /// A drawing has no size of its own to exceed, so each fit enlarges it.
+    pub fn new(transform: &Transform, input: Size, is_drawing: bool) -> Result<Self> {
         let blur = transform.blur.unwrap_or_default();
         if !(0.0..=MAX_BLUR).contains(&blur) {
             return Err(Error::invalid_option(format!("invalid blur {blur}: expected 0 to {MAX_BLUR}")));
@@ -40,7 +41,7 @@ impl Step {
         let turn = find_turn(transform)?;
         let (trim, trimmed) = apply_trim(transform.trim.unwrap_or_default(), input)?;
         let turned = turn_size(trimmed, turn);
-        let Fitted { scaled, visible, canvas } = fit(transform, [turned.0, turned.1].map(f64::from));
+        let Fitted { scaled, visible, canvas } = fit(transform, [turned.0, turned.1].map(f64::from), is_drawing);
 
         let gravity = transform.gravity.unwrap_or_default();
         let crop = Window {
@@ -51,8 +52,7 @@ impl Step {
         let within = |inner: [f64; 2], [start, end]: [f64; 2]| inner.map(|share| start + share * (end - start));
         let window = Window { across: within(crop.across, trim.across), down: within(crop.down, trim.down) };
 
-        let by_side = MAX_SIDE / canvas[0].max(canvas[1]);
-        let limit = by_side.min((MAX_PIXELS as f64 / canvas[0] / canvas[1]).sqrt()).min(1.0);
+        let limit = max_factor(canvas).min(1.0);
         let round = |sides: [f64; 2]| sides.map(|side| (side * limit).round().max(1.0) as u32).into();
         let (size, canvas) = (round(visible), round(canvas));
         let only_scales = window == Window::WHOLE
@@ -70,9 +70,23 @@ impl Step {
         along(self.window.across, self.size.0, input.0).max(along(self.window.down, self.size.1, input.1))
     }
 
+    /// Gives the result more pixels, as far as the limits allow.
+    pub fn magnify(&mut self, factor: f64) {
+        let factor = factor.min(max_factor([self.canvas.0, self.canvas.1].map(f64::from))).max(1.0);
+        for (width, height) in [&mut self.size, &mut self.canvas] {
+            [*width, *height] = [*width, *height].map(|side| (f64::from(side) * factor).round() as u32);
+        }
+        self.blur *= factor as f32;
+    }
+
     pub fn pads(&self) -> bool {
         turn_size(self.size, self.turn) != self.canvas
     }
+}
+
+/// By how much a size can be multiplied within the limits.
+fn max_factor([width, height]: [f64; 2]) -> f64 {
+    (MAX_SIDE / width.max(height)).min((MAX_PIXELS as f64 / width / height).sqrt())
 }
 
 pub fn parse_color(text: Option<&str>) -> Result<Option<[u8; 4]>> {
@@ -92,10 +106,10 @@ struct Fitted {
     canvas: [f64; 2],
 }
 
-fn fit(transform: &Transform, picture: [f64; 2]) -> Fitted {
+fn fit(transform: &Transform, picture: [f64; 2], is_drawing: bool) -> Fitted {
     let mode = transform.fit.unwrap_or_default();
     let scale_by = |factor: f64| {
-        let factor = if matches!(mode, Fit::ScaleDown | Fit::Crop) { factor.min(1.0) } else { factor };
+        let factor = if matches!(mode, Fit::ScaleDown | Fit::Crop) && !is_drawing { factor.min(1.0) } else { factor };
         picture.map(|side| side * factor)
     };
     let whole = |scaled| Fitted { scaled, visible: scaled, canvas: scaled };

@@ -10,7 +10,7 @@ use crate::{
     geometry::{Step, parse_color},
     request::{Output, OutputFormat, Transform},
     source::Decoded,
-    svg::Svg,
+    svg::{self, Svg},
 };
 
 const MAX_TRANSFORMS: usize = 16;
@@ -34,6 +34,7 @@ pub struct Plan {
     quality: u8,
     background: Option<[u8; 4]>,
     pub motion: Motion,
+    keeps_svg: bool,
 }
 
 /// What becomes of the frames of a source.
@@ -50,7 +51,7 @@ pub enum Motion {
 /// An encoded picture.
 pub struct File {
     pub bytes: Vec<u8>,
-    pub format: Format,
+    pub media_type: &'static str,
     pub size: Size,
 }
 
@@ -67,10 +68,17 @@ impl Plan {
             return Err(Error::invalid_option(format!("too many transforms: expected at most {MAX_TRANSFORMS}")));
         }
         let mut steps = Vec::new();
+        let mut is_drawing = header.is_none();
         for transform in &transforms {
-            let step = Step::new(transform, size)?;
+            let step = Step::new(transform, size, is_drawing)?;
+            is_drawing &= transform.width.or(transform.height).is_none();
             size = step.canvas;
             steps.push(step);
+        }
+        // An SVG is drawn with as many pixels as its later steps need.
+        for next in (1..steps.len()).rev().filter(|_| header.is_none()) {
+            let factor = steps[next].scale(steps[next - 1].canvas);
+            steps[next - 1].magnify(factor);
         }
 
         let own = header.map(|header| header.format).filter(|format| *format != Format::Bmp);
@@ -91,7 +99,15 @@ impl Plan {
             }
             _ => Motion::Still,
         };
-        Ok(Self { steps, format, quality, background, motion })
+        let only_scales = background.is_none() && steps.iter().all(|it| it.only_scales && it.background.is_none());
+        Ok(Self {
+            steps,
+            format,
+            quality,
+            background,
+            motion,
+            keeps_svg: only_scales && output.keeps_svg == Some(true),
+        })
     }
 
     /// How many pixels it needs for each one of a source with this upright size.
@@ -100,6 +116,11 @@ impl Plan {
     }
 
     pub fn render_svg(&self, svg: &Svg) -> Result<File> {
+        if self.keeps_svg
+            && let Some(bytes) = svg.original()?
+        {
+            return Ok(File { bytes, media_type: svg::MEDIA_TYPE, size: svg.size() });
+        }
         let Step { window, size, .. } = self.steps[0];
         self.finish(Pixels::Rgba(svg.draw(window, size)?), &Profile::default())
     }
@@ -123,7 +144,11 @@ impl Plan {
 
     pub fn render_animation(&self, file: &[u8], header: Header) -> Result<File> {
         let Motion::Converted(format) = self.motion else {
-            return Ok(File { bytes: animation::copy(file, &header)?, format: header.format, size: header.size() });
+            return Ok(File {
+                bytes: animation::copy(file, &header)?,
+                media_type: header.format.media_type(),
+                size: header.size(),
+            });
         };
         let sizes = self.steps.iter().map(|step| step.canvas);
         let largest = sizes.map(count_pixels).fold(count_pixels(header.size()), u64::max);
@@ -139,10 +164,11 @@ impl Plan {
             let frame = Decoded { header, pixels: Pixels::Rgba(frame), profile: Profile::default(), max_scale: None };
             Ok(match self.transform(frame.resize(first.window, first.size)?, &frame.profile)? {
                 Pixels::Rgba(pixels) => pixels,
-                planes => planes.to_rgba(Window::WHOLE, size)?,
+                planes @ Pixels::Planes(_) => planes.to_rgba(Window::WHOLE, size)?,
             })
         };
-        Ok(File { bytes: animation::convert((file, &header), (format, self.quality), size, change)?, format, size })
+        let bytes = animation::convert((file, &header), (format, self.quality), size, change)?;
+        Ok(File { bytes, media_type: format.media_type(), size })
     }
 
     fn can_use_planes(&self) -> bool {
@@ -157,7 +183,11 @@ impl Plan {
     fn finish(&self, pixels: Pixels, profile: &Profile) -> Result<File> {
         let pixels = self.transform(pixels, profile)?;
         let format = self.format.unwrap_or_else(|| if pixels.is_opaque() { Format::Jpeg } else { Format::Png });
-        Ok(File { size: pixels.size(), format, bytes: encode(pixels, profile, format, self.quality)? })
+        Ok(File {
+            size: pixels.size(),
+            media_type: format.media_type(),
+            bytes: encode(pixels, profile, format, self.quality)?,
+        })
     }
 
     fn transform(&self, mut pixels: Pixels, profile: &Profile) -> Result<Pixels> {

@@ -30,6 +30,8 @@ pub struct Output {
     pub background: Option<String>,
     /// `false` takes the first frame of an animation.
     pub anim: Option<bool>,
+    /// An SVG stays one if the options only scale it, and if its metadata can be removed.
+    pub keeps_svg: Option<bool>,
 }
 
 /// Applied in the order of its fields.

@@ -33,7 +33,7 @@ const REDUCTIONS: [(u32, f64); 5] = [(1, 1.6), (2, 1.6), (3, MARGIN), (5, MARGIN
 pub enum Source {
     File { file: Vec<u8>, header: Header },
     Master(Decoded),
-    Svg(Svg),
+    Svg(Box<Svg>),
 }
 
 /// The pixels of a file, perhaps reduced, and not yet turned.
@@ -59,7 +59,7 @@ impl Source {
         let file = body.append(start, rest)?;
         if svg::recognize(&file) {
             let fonts = request.fonts.iter().flatten().map(|length| body.read(*length)).collect::<Result<_>>()?;
-            return Svg::new(file, fonts).map(Self::Svg);
+            return Svg::new(file, fonts).map(Box::new).map(Self::Svg);
         }
         Ok(Self::File { header: read_header(&file)?, file })
     }

@@ -1,62 +1,76 @@
 //! Renders SVG with the fonts of the call and the photos that it embeds. Nothing else is loaded.
-mod fonts;
+mod encoding;
+mod original; // the document without its metadata, for browsers
 mod photos;
 mod references; // finds those that lead outside
+mod text;
+
+use std::sync::OnceLock;
 
 use image::RgbaImage;
 use onrush_picture_files::{Error as FileError, Size, Window, is_opaque};
 use resvg::{
     tiny_skia::{PixmapMut, Transform},
     usvg::{
-        self, FontResolver, ImageHrefResolver, ImageKind, Options, Resolvers, Tree,
-        roxmltree::{self, Document, ParsingOptions},
+        self, ImageHrefResolver, ImageKind, Options, Resolvers, Tree,
+        roxmltree::{self, Document, Node, ParsingOptions},
     },
 };
 
-use self::{fonts::Fonts, photos::Photos};
+pub use self::encoding::recognize;
+use self::{
+    photos::Photos,
+    text::{DEFAULT_FONT_SIZE, Typesetter},
+};
 use crate::error::{Error, Result};
 
+pub const MEDIA_TYPE: &str = "image/svg+xml";
+
+const SVG: &str = "http://www.w3.org/2000/svg";
+const XLINK: &str = "http://www.w3.org/1999/xlink";
+
 const MAX_NODES: u32 = 100_000;
+
+/// With glyphs in place of text, and with what each `<use>` shows. It is the renderer's own limit.
+const MAX_EXPANDED_NODES: u32 = 1_000_000;
 
 /// Parsers and renderer recurse, on a small stack.
 const MAX_DEPTH: u32 = 100;
 
-const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
+/// How often documents may be embedded in each other.
+const MAX_NESTING: usize = 4;
 
-/// A valid document.
+/// A well-formed document.
 pub struct Svg {
     text: String,
     size: usvg::Size,
-    fonts: Fonts,
-    photos: Photos,
-}
-
-/// Whether a file is XML that mentions the element. An error page in HTML may do that too.
-pub fn recognize(file: &[u8]) -> bool {
-    let text = file.strip_prefix(BYTE_ORDER_MARK).unwrap_or(file).trim_ascii_start();
-    let is_html = |start: &[u8]| text.get(..start.len()).is_some_and(|found| found.eq_ignore_ascii_case(start));
-    text.starts_with(b"<")
-        && !is_html(b"<!doctype html")
-        && !is_html(b"<html")
-        && text.windows(4).any(|word| word == b"<svg" || word == b":svg")
+    typesetter: Typesetter,
+    /// Or why it cannot be drawn. Browsers may still show it.
+    photos: Result<Photos>,
 }
 
 impl Svg {
     pub fn new(file: Vec<u8>, fonts: Vec<Vec<u8>>) -> Result<Self> {
-        let mut text = String::from_utf8(file).map_err(|_| Error::damaged("the SVG is not in UTF-8"))?;
-        // Templates often begin with a line break, which XML does not allow before its declaration.
-        text.drain(..text.len() - text.trim_start_matches(['\u{FEFF}', ' ', '\t', '\r', '\n']).len());
-        let document = parse_xml(&text)?;
+        let text = encoding::decode(file)?;
+        let document = parse_xml(&text, MAX_NODES)?;
         if !document.root_element().has_tag_name("svg") {
             return Err(FileError::NotAPicture.into());
         }
-        references::check(&document)?;
-        let (photos, size) = Photos::find(&document)?;
-        Ok(Self { size, fonts: Fonts::new(fonts)?, photos, text })
+        let typesetter = Typesetter::new(fonts)?;
+        let (photos, size) = match Photos::find(&document, &typesetter) {
+            Ok((photos, size)) => (Ok(photos), size),
+            Err(error) => (Err(error), convert(&document, |_| None, |_| None)?.size()),
+        };
+        Ok(Self { text, size, typesetter, photos })
     }
 
     pub fn size(&self) -> Size {
         self.size.to_int_size().dimensions()
+    }
+
+    /// The document for a browser, unless it must be drawn.
+    pub fn original(&self) -> Result<Option<Vec<u8>>> {
+        Ok(original::without_metadata(&parse_xml(&self.text, MAX_NODES)?))
     }
 
     /// Draws a window at a size. That is as sharp as the document's own size.
@@ -65,15 +79,10 @@ impl Svg {
         let to_canvas = Transform::from_translate((-across[0] * width) as f32, (-down[0] * height) as f32)
             .pre_scale(width as f32 / self.size.width(), height as f32 / self.size.height());
 
+        let photos = self.photos.as_ref().map_err(Error::clone)?;
         let mut canvas = RgbaImage::new(size.0, size.1);
-        let photos = self.photos.prepare(&mut canvas, to_canvas)?;
-        let build = |document: &Document<'_>| build_tree(document, self.fonts.resolver(), |file| photos.get(file));
-        let document = parse_xml(&self.text)?;
-        self.fonts.check_for(&document)?;
-        let mut tree = build(&document)?;
-        if let Some(text) = self.fonts.name_fallbacks(&document, &tree) {
-            tree = build(&parse_xml(&text)?)?;
-        }
+        let photos = photos.prepare(&mut canvas, to_canvas)?;
+        let tree = build_tree(&parse_xml(&self.text, MAX_NODES)?, &self.typesetter, &|file| Ok(photos.get(file)), 0)?;
 
         let mut pixmap = PixmapMut::from_bytes(&mut canvas, size.0, size.1).expect("a result has a valid size");
         resvg::render(&tree, to_canvas, &mut pixmap);
@@ -84,30 +93,69 @@ impl Svg {
     }
 }
 
-fn parse_xml(text: &str) -> Result<Document<'_>> {
-    let options = ParsingOptions { allow_dtd: true, nodes_limit: MAX_NODES, ..ParsingOptions::default() };
+fn parse_xml(text: &str, nodes_limit: u32) -> Result<Document<'_>> {
+    let options = ParsingOptions { allow_dtd: true, nodes_limit, ..ParsingOptions::default() };
     Document::parse_with_options(text, options).map_err(|error| match error {
         roxmltree::Error::NodesLimitReached => too_complex(),
         other => Error::damaged(format!("invalid SVG: {other}")),
     })
 }
 
-/// `find_photo` gets each embedded file that is not an SVG itself.
+fn is_svg_element(node: Node<'_, '_>) -> bool {
+    node.is_element() && matches!(node.tag_name().namespace(), None | Some(SVG))
+}
+
+/// Gets each embedded file that is not an SVG itself, and the bitmap of each glyph.
+type FindPhoto<'f> = dyn Fn(&[u8]) -> Result<Option<ImageKind>> + Sync + 'f;
+
+/// Checks a document, sets its text, and does the same for those that it embeds. `nesting` counts those around it.
 fn build_tree(
     document: &Document<'_>,
-    font: &dyn FontResolver,
-    find_photo: impl Fn(&[u8]) -> Option<ImageKind> + Send + Sync,
+    typesetter: &Typesetter,
+    find_photo: &FindPhoto<'_>,
+    nesting: usize,
 ) -> Result<Tree> {
-    let read_nested = ImageHrefResolver::default_data_resolver();
-    let image_href = ImageHrefResolver {
-        resolve_data: Box::new(|_, file, options, resolvers| match recognize(&file) {
-            true => read_nested("image/svg+xml", file, options, resolvers),
-            false => find_photo(&file),
-        }),
-        resolve_string: Box::new(|_, _, _| None),
+    if nesting > MAX_NESTING {
+        return Err(Error::too_large(format!("the SVG embeds others on more than {MAX_NESTING} levels")));
+    }
+    references::check(document)?;
+    let typeset = typesetter.set(document)?;
+
+    // The renderer would go on without a picture that fails.
+    let failure = OnceLock::new();
+    let load = |file: &[u8]| {
+        let read_nested = || {
+            let text = encoding::decode(file.to_vec())?;
+            build_tree(&parse_xml(&text, MAX_NODES)?, typesetter, find_photo, nesting + 1).map(ImageKind::SVG).map(Some)
+        };
+        if failure.get().is_some() {
+            return None;
+        }
+        let loaded = if recognize(file) { read_nested() } else { find_photo(file) };
+        loaded.map_err(|error| failure.set(error)).ok()?
     };
-    let options = Options { max_depth: MAX_DEPTH, ..Options::default() };
-    Tree::from_xmltree(document, &options, &Resolvers { image_href, font }).map_err(|error| match error {
+    let tree = match &typeset {
+        Some(typeset) => {
+            let document = parse_xml(&typeset.document, MAX_EXPANDED_NODES)?;
+            convert(&document, load, |href| load(typeset.bitmaps.get(href)?))?
+        }
+        None => convert(document, load, |_| None)?,
+    };
+    failure.into_inner().map_or(Ok(tree), Err)
+}
+
+/// `load_data` gets the content of each `data:` URL, and `load_other` any other URL.
+fn convert(
+    document: &Document<'_>,
+    load_data: impl Fn(&[u8]) -> Option<ImageKind> + Send + Sync,
+    load_other: impl Fn(&str) -> Option<ImageKind> + Send + Sync,
+) -> Result<Tree> {
+    let image_href = ImageHrefResolver {
+        resolve_data: Box::new(|_, file, _, _| load_data(&file)),
+        resolve_string: Box::new(|href, _, _| load_other(href)),
+    };
+    let options = Options { max_depth: MAX_DEPTH, font_size: DEFAULT_FONT_SIZE, ..Options::default() };
+    Tree::from_xmltree(document, &options, &Resolvers { image_href }).map_err(|error| match error {
         usvg::Error::ElementsLimitReached | usvg::Error::ParsingFailed(roxmltree::Error::NodesLimitReached) => {
             too_complex()
         }

@@ -21,6 +21,14 @@ pub fn of_png(file: &[u8]) -> impl Iterator<Item = Chunk<'_>> {
     })
 }
 
+/// Whether a file is a PNG with nothing but its pixels and how to show them.
+pub fn is_bare_png(file: &[u8]) -> bool {
+    const NEEDED: [&[u8; 4]; 12] =
+        [b"IHDR", b"PLTE", b"IDAT", b"IEND", b"tRNS", b"gAMA", b"cHRM", b"sRGB", b"iCCP", b"sBIT", b"pHYs", b"bKGD"];
+    let bytes = of_png(file).filter(|chunk| NEEDED.contains(&chunk.kind)).map(|chunk| chunk.content.len() + 12);
+    file.starts_with(b"\x89PNG") && 8 + bytes.sum::<usize>() == file.len()
+}
+
 /// Only those of the top level, not those within the frames of an animation.
 pub fn of_webp(file: &[u8]) -> impl Iterator<Item = Chunk<'_>> {
     let mut rest = file.get(12..);

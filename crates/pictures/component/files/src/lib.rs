@@ -19,6 +19,7 @@ mod test_files;
 mod webp; // encodes lossy WebP
 
 pub use self::{
+    chunks::is_bare_png,
     color::Profile,
     decode::{decode, decode_reduced},
     encode::{LOSSLESS, encode, put_on},

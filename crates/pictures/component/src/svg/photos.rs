@@ -15,10 +15,10 @@ use image::{
 use onrush_picture_files::{Error as FileError, Format, Header, Profile, Size, Window, count_pixels};
 use resvg::{
     tiny_skia::Transform,
-    usvg::{self, Group, ImageKind, Node, Resolvers, roxmltree::Document},
+    usvg::{self, Group, ImageKind, Node, roxmltree::Document},
 };
 
-use super::build_tree;
+use super::{build_tree, text::Typesetter};
 use crate::{
     error::{Error, Result},
     geometry::MAX_PIXELS,
@@ -31,6 +31,9 @@ const PNG_START: &[u8] = b"\x89PNG\r\n\x1A\n\0\0\0\x0DIHDR";
 
 const MAX_PHOTOS: usize = 256;
 
+/// Pictures up to this size, such as emoji, do not count as photos.
+const MAX_ICON_PIXELS: u64 = 256 * 256;
+
 /// The hash of a file.
 type Key = [u8; 8];
 
@@ -38,6 +41,8 @@ pub struct Photos {
     by_key: BTreeMap<Key, Photo>,
     /// What is drawn before anything else, if that is a photo.
     first: Option<Key>,
+    /// How many count against [`MAX_PHOTOS`].
+    large: usize,
 }
 
 struct Photo {
@@ -60,22 +65,16 @@ impl Prepared {
 
 impl Photos {
     /// Also returns the size of the document.
-    pub fn find(document: &Document<'_>) -> Result<(Self, usvg::Size)> {
-        let found = Mutex::new(Ok(Self { by_key: BTreeMap::new(), first: None }));
-        let tree = build_tree(document, Resolvers::default().font, |file| {
-            let mut found = found.lock().ok()?;
-            let placeholder = found.as_mut().ok()?.add(file);
-            placeholder.map_err(|error| *found = Err(error)).ok()
-        })?;
-        let mut photos = found.into_inner().expect("a panic ends the call")?;
+    pub fn find(document: &Document<'_>, typesetter: &Typesetter) -> Result<(Self, usvg::Size)> {
+        let found = Mutex::new(Self { by_key: BTreeMap::new(), first: None, large: 0 });
+        let add = |file: &[u8]| found.lock().expect("a panic ends the call").add(file).map(Some);
+        let tree = build_tree(document, typesetter, &add, 0)?;
+        let mut photos = found.into_inner().expect("a panic ends the call");
         // Without a width and a height, the number of its pixels decides how large a photo is.
         let mut images = document.descendants().filter(|node| node.has_tag_name("image"));
         if images.all(|image| image.has_attribute("width") && image.has_attribute("height")) {
             photos.add_places(tree.root());
-            // This pass has no text, which may come first.
-            let is_drawn = |name| matches!(name, "text" | "image" | "use");
-            let first = document.descendants().map(|node| node.tag_name().name()).find(|name| is_drawn(*name));
-            photos.first = find_first(tree.root()).filter(|_| first == Some("image"));
+            photos.first = find_first(tree.root());
         }
         Ok((photos, tree.size()))
     }
@@ -111,11 +110,12 @@ impl Photos {
     fn add(&mut self, file: &[u8]) -> Result<ImageKind> {
         let key = key_of(file);
         let header = read_header(file)?;
+        self.large += usize::from(count_pixels(header.size()) > MAX_ICON_PIXELS && !self.by_key.contains_key(&key));
         self.by_key
             .entry(key)
             .or_insert_with(|| Photo { file: file.to_vec(), header, uses: 0, places: Vec::new() })
             .uses += 1;
-        if self.by_key.len() > MAX_PHOTOS {
+        if self.large > MAX_PHOTOS {
             return Err(Error::too_large(format!("the SVG has more than {MAX_PHOTOS} photos")));
         }
         let (width, height) = header.size();
