@@ -5,7 +5,12 @@ mod parse; // options as URLs and the binding write them
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::parse::{Options, accepts_webp};
+pub(crate) use self::parse::{Options, accepts};
+
+pub(crate) const SVG_TYPE: &str = "image/svg+xml";
+
+const EMBEDDED_SIDE: u32 = 2_048;
+const EMBEDDED_QUALITY: u32 = 90;
 
 /// One result of a source.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -16,6 +21,29 @@ pub(crate) struct Output {
     pub(crate) quality: Option<u32>,
     /// `Some(false)` asks for the first frame of an animation.
     pub(crate) anim: Option<bool>,
+    /// An SVG stays one if nothing but its size is asked for. Otherwise, and on an older node, it gets `format`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_svg: bool,
+}
+
+impl Output {
+    /// For a picture without transforms in a document of the binding: a phone's photo is not copied at its full size,
+    /// and a drawing stays sharp.
+    pub(crate) fn embedded(is_svg: bool) -> Self {
+        let side = Some(EMBEDDED_SIDE);
+        Self {
+            transforms: vec![Transform { width: side, height: side, ..Transform::default() }],
+            format: Some(Format::Auto),
+            quality: Some(EMBEDDED_QUALITY),
+            anim: Some(false),
+            keeps_svg: is_svg,
+        }
+    }
+
+    /// Whether it leaves the choice between an SVG and its pixels to the client.
+    pub(crate) fn allows_svg(&self) -> bool {
+        matches!(self.format, None | Some(Format::Auto)) && self.anim.is_none()
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

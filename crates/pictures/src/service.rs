@@ -37,6 +37,9 @@ const MEMORY_BYTES: u64 = 64 << 20;
 /// Sources up to this size are sent with their first job, which saves a round trip.
 const MAX_EAGER_BYTES: usize = 64 << 10;
 
+/// The path at which the binding's template asks for a picture to embed.
+const EMBEDDED: &str = "embedded";
+
 /// What a [`PictureService`] uses.
 pub struct ServiceParts {
     /// Delivers jobs.
@@ -126,12 +129,14 @@ impl PictureService {
         if head.method != Method::POST {
             return Err(Refusal::of_code(Code::BadRequest, "expected POST, with the picture as the body").into());
         }
-        let output = if path == "info" { None } else { Some(Options::parse(path)?.output) };
+        let stated = if matches!(path, "info" | EMBEDDED) { None } else { Some(Options::parse(path)?.output) };
 
         let mark = self.parts.purges.mark(&function.namespace);
         let content = self.parts.reader.read(&function.namespace, body, announced_length(&head.headers)).await?;
         let size = content.len();
-        let job = new_job(spec, SourceId::of(&content).await?, output, CacheSubject::new(&function.name));
+        let source = SourceId::of(&content).await?;
+        let output = if path == EMBEDDED { Some(Output::embedded(source.is_svg)) } else { stated };
+        let job = new_job(spec, source, output, CacheSubject::new(&function.name));
         let job = FunctionJob { function, job: Job { is_nested: true, ..job }, mark, content: Some(content.clone()) };
         let picture = self.find(job, std::future::ready(Ok(content))).await?;
 

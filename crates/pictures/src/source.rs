@@ -40,8 +40,8 @@ pub(crate) struct SourceId {
 
 impl SourceId {
     pub(crate) async fn of(content: &Bytes) -> Result<Self, InvokeError> {
-        let is_svg =
-            content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content).trim_ascii_start().starts_with(b"<");
+        let is_utf16 = matches!(content[..], [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]);
+        let is_svg = is_utf16 || content.trim_prefix("\u{feff}".as_bytes()).trim_ascii_start().starts_with(b"<");
         let hash = if content.len() <= MAX_INLINE_HASH_BYTES {
             blake3::hash(content)
         } else {

@@ -13,9 +13,11 @@ async fn urls_and_the_binding_give_the_nearest_allowed_picture_or_a_typed_refusa
     let site = Site::start(1, 1).await;
     check_loaders(&site).await;
     check_formats(&site).await;
+    check_svg_files(&site).await;
     check_conditions_and_ranges(&site).await;
     check_binding(&site).await;
     check_cards(&site).await;
+    check_embedded_svg(&site).await;
     check_bad_sources(&site).await;
     check_many_widths(&site).await;
     check_deploys(&site).await;
@@ -83,6 +85,59 @@ async fn check_formats(site: &Site) {
         assert!(variant.header("vary").ends_with("Accept"), "{:?}", variant.headers);
     }
     assert_eq!(site.get("f=webp,anim=false/photos/moving").await.header("content-type"), "image/webp");
+}
+
+async fn check_svg_files(site: &Site) {
+    let logo = r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 40 20"><text y="9">Shop</text></svg>"#;
+    let with_html = logo.replace("<text", "<style>@import 'a.css';</style><foreignObject/><text");
+    let utf16 = "\u{feff}".encode_utf16().chain(logo.encode_utf16()).flat_map(u16::to_le_bytes);
+    site.upload("logo.svg", format!("<!-- by Jo -->{logo}")).await;
+    site.upload("html.svg", with_html.clone()).await;
+    site.upload("utf16.svg", utf16.collect::<Vec<_>>()).await;
+    let get = |options: &str, name: &str, accept: &str| {
+        send(site.variant(0, &format!("{options}/photos/{name}.svg")).header("accept", accept))
+    };
+    let browser = "image/webp,image/svg+xml,*/*";
+
+    for (options, name, expected) in [
+        ("w=256,f=auto", "logo", logo),
+        ("w=256,dpr=2,q=75", "logo", logo),
+        ("w=256,h=128,fit=cover,f=svg", "logo", logo),
+        ("w=256,f=auto", "html", &with_html),
+        ("w=256,f=auto", "utf16", logo),
+    ] {
+        let served = get(options, name, browser).await.success();
+        assert_eq!((served.header("content-type"), &served.body[..]), ("image/svg+xml", expected.as_bytes()));
+        let policy = served.header("content-security-policy");
+        assert!(policy.starts_with("default-src 'none';") && policy.ends_with("; sandbox"), "{policy}");
+        assert_eq!(served.header("x-content-type-options"), "nosniff");
+        assert!(served.header("vary").ends_with("Accept"), "{:?}", served.headers);
+    }
+    for (options, name, accept, size) in [
+        ("w=256,f=png", "logo", browser, (256, 128)),
+        ("w=256,f=png", "utf16", browser, (256, 128)),
+        ("w=64,dpr=2", "logo", "image/*", (128, 64)),
+        ("w=64,h=64,fit=crop", "logo", browser, (64, 64)),
+        ("w=64,rotate=90", "logo", browser, (64, 128)),
+        ("w=64,background=red", "logo", browser, (64, 32)),
+        ("w=64,anim=false", "logo", browser, (64, 32)),
+    ] {
+        assert_eq!(get(options, name, accept).await.png_size(), size, "{options}");
+    }
+    assert!(get("w=64", "logo", "*/*").await.header("vary").ends_with("Accept"));
+    // Code passes its results on without these headers.
+    assert_eq!(site.transform(logo, r#"[{"width": 80}]"#, "{}").await.png_size(), (80, 40));
+}
+
+/// An icon in a card has the pixels of its shapes, if they are written there.
+async fn check_embedded_svg(site: &Site) {
+    let document = |size: u32, content: &str| {
+        let root = format!(r#"xmlns="http://www.w3.org/2000/svg" width="{size}" height="{size}" viewBox="0 0 24 24""#);
+        format!("<svg {root}>{content}</svg>")
+    };
+    let shape = r#"<rect x="1.5" y="1.5" width="9" height="9" fill="teal"/>"#;
+    let embedded = send(site.request(0, Method::POST, "/embed").body(document(24, shape))).await.success();
+    assert_eq!(embedded.body, site.transform(document(240, shape), "[]", "{}").await.success().body);
 }
 
 async fn check_conditions_and_ranges(site: &Site) {

@@ -32,6 +32,12 @@ async function route(request, env, ctx) {
     case "DELETE photos":
       await env.PHOTOS_BUCKET.delete(id);
       return Response.json(await ctx.cache.purge({ tags: [`photo-${id}`] }));
+    case "POST embed": {
+      const { input, svg } = env.IMAGES;
+      const document = svg`<svg xmlns="http://www.w3.org/2000/svg" width="240" height="240">
+        <image href="${request.body}" width="240" height="240"/></svg>`;
+      return (await input(document).output()).response();
+    }
     case "GET photos":
       return photo(env, id, { "cache-control": "public, max-age=3600", "cache-tag": `photo-${id}` });
     case "GET secret":

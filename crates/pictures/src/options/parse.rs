@@ -107,13 +107,13 @@ impl Transform {
     }
 }
 
-/// Whether a client names WebP. `*/*` does not count, since clients that cannot show it send that too.
-pub(crate) fn accepts_webp(headers: &HeaderMap) -> bool {
+/// Whether a client names a type. `*/*` does not count, since clients that cannot show it send that too.
+pub(crate) fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
     let values = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|range| {
         let mut fields = range.split(';').map(str::trim);
         let is_zero = |field: &str| field.strip_prefix("q=").is_some_and(|weight| weight.parse::<f32>() == Ok(0.0));
-        fields.next().is_some_and(|name| name.eq_ignore_ascii_case("image/webp")) && !fields.any(is_zero)
+        fields.next().is_some_and(|name| name.eq_ignore_ascii_case(media_type)) && !fields.any(is_zero)
     })
 }
 

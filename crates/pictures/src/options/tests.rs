@@ -84,6 +84,7 @@ fn webp_must_be_named() {
     for (accept, expected) in
         [("image/avif, image/webp,*/*;q=0.8", true), ("*/*", false), ("image/*", false), ("image/webp;q=0", false)]
     {
-        assert_eq!(accepts_webp(&HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))])), expected);
+        let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]);
+        assert_eq!(accepts(&headers, "image/webp"), expected);
     }
 }

@@ -3,7 +3,8 @@
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode,
     header::{
-        ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_TYPE, ETAG, LOCATION, VARY, X_CONTENT_TYPE_OPTIONS,
+        ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, LOCATION, VARY,
+        X_CONTENT_TYPE_OPTIONS,
     },
     request::Parts,
     uri::Authority,
@@ -13,7 +14,10 @@ use onrush_store_api::{Selection, Validators};
 use url::Url;
 
 use super::caching::is_private;
-use crate::{error::internal, job::Picture, picture_url::local_target};
+use crate::{error::internal, job::Picture, options::SVG_TYPE, picture_url::local_target};
+
+/// An SVG that is opened as a page gets what it has in an `<img>`: no scripts, no requests, and not the site's origin.
+const SVG_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; sandbox";
 
 /// Applies the request's conditions and range.
 pub(super) fn variant_response(
@@ -42,6 +46,10 @@ pub(super) fn variant_response(
     headers.insert(ETAG, format!("\"{}\"", picture.tag).try_into().map_err(internal)?);
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if picture.media_type == SVG_TYPE {
+        // Browsers apply the source's own policies too.
+        headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static(SVG_POLICY));
+    }
     selection.set_content_range(&mut headers, size);
     if let Some(content) = &content {
         headers.insert(CONTENT_TYPE, picture.media_type.try_into().map_err(internal)?);

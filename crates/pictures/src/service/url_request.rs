@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     error::{PictureError, internal},
-    options::{Format, Options, accepts_webp},
+    options::{Format, Options, SVG_TYPE, accepts},
     picture_url::PictureUrl,
 };
 
@@ -63,10 +63,6 @@ impl PictureService {
         let url = PictureUrl::find(&request.parts.uri).ok_or_else(|| internal("not the URL of a picture"))?;
         let Options { mut output, redirects_on_error } = Options::parse(url.options)?;
         output.restrict(request.settings()?);
-        let varies_by_accept = output.format == Some(Format::Auto);
-        if varies_by_accept && accepts_webp(&request.parts.headers) {
-            output.format = Some(Format::Webp);
-        }
 
         let source_url = url.source(request.authority, request.prefix)?;
         let mark = self.parts.purges.mark(&request.function.namespace);
@@ -74,6 +70,12 @@ impl PictureService {
             Opened::Source(source) => source,
             Opened::Refused(response) => return Ok(response),
         };
+        let may_stay_svg = known.id.is_svg && output.allows_svg();
+        let varies_by_accept = may_stay_svg || output.format == Some(Format::Auto);
+        output.keeps_svg = may_stay_svg && accepts(&request.parts.headers, SVG_TYPE);
+        if output.format == Some(Format::Auto) && accepts(&request.parts.headers, "image/webp") {
+            output.format = Some(Format::Webp);
+        }
         let own_url = format!("http://{}{}", request.authority, request.parts.uri.path());
         let subject = known.subject.clone().with_url(source_url.as_str()).with_url(&own_url).with_tags(&headers);
         let job = new_job(request.spec, known.id, Some(output), subject);

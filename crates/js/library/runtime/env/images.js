@@ -18,8 +18,6 @@ const UNSUPPORTED = Object.fromEntries(
   ]),
 );
 
-/** An embedded picture without a transform gets this one, so that a phone's photo is not copied at its full size. */
-const EMBEDDED_SIZE = "width=2048,height=2048";
 const EMBEDDED_FORMAT = "format=auto,quality=90,anim=false";
 
 /** Markup characters, and those that XML forbids. */
@@ -129,8 +127,9 @@ class Transformer {
       return request("POST", `pictures/${[...transformer.#transforms, ...lists].join("/")}`, { body });
     };
     embed = (transformer) => {
-      const size = transformer.#transforms.length > 0 ? [] : [EMBEDDED_SIZE];
-      transformer.#dataUrl ??= send(transformer, [...size, EMBEDDED_FORMAT]).then(toDataUrl);
+      // Without a transform, the node bounds the size of a photo, and keeps an SVG as it is.
+      const options = transformer.#transforms.length > 0 ? EMBEDDED_FORMAT : "embedded";
+      transformer.#dataUrl ??= send(transformer, [options]).then(toDataUrl);
       return transformer.#dataUrl;
     };
   }
