@@ -267,6 +267,8 @@ impl RunningNode {
         if timeout(self.base.settings.tune.node.catch_up, stores).await.is_err() {
             warn!("stores on this node are not current yet: they are still catching up, or no majority answers");
         }
+        self.base.health.set_starting("this node is looking for the other workers".to_owned());
+        self.worker.wait_for_cap_shares().await;
         self.base.health.set(Phase::Serving);
         info!(node = %self.control.me, "ready");
     }

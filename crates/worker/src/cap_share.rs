@@ -21,7 +21,8 @@ const DISCOVERY_TIME: Duration = Duration::from_secs(4);
 /// The nodes that caps are divided over.
 pub(crate) struct ServingNodes {
     me: NodeId,
-    started_at: Instant,
+    /// Until then, an isolated node has no shares.
+    pub(crate) discovery_ends_at: Instant,
     current: RwLock<NodeSet>,
 }
 
@@ -42,7 +43,7 @@ impl NodeSet {
 impl ServingNodes {
     pub(crate) fn new(me: NodeId) -> Self {
         let current = RwLock::new(NodeSet { generation: 0, nodes: Arc::from([]), is_isolated: false });
-        Self { me, started_at: Instant::now(), current }
+        Self { me, discovery_ends_at: Instant::now() + DISCOVERY_TIME, current }
     }
 
     pub(crate) fn update(&self, view: &ClusterView, catalog: &Catalog) {
@@ -56,6 +57,10 @@ impl ServingNodes {
         }
     }
 
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.current.read().is_isolated
+    }
+
     /// Makes every function compute its share anew, after caps have changed.
     pub(crate) fn invalidate_shares(&self) {
         self.current.write().next_generation();
@@ -65,7 +70,7 @@ impl ServingNodes {
     pub(crate) fn share_of(&self, version: &CachedVersion) -> usize {
         // The cap is read under the lock: a share of an old cap is then cached for the generation before the change.
         let current = self.current.read();
-        if current.is_isolated && self.started_at.elapsed() < DISCOVERY_TIME {
+        if current.is_isolated && Instant::now() < self.discovery_ends_at {
             return 0;
         }
         let share = version.cap_share.get_or_compute(current.generation, || {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use onrush_catalog::Catalog;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
@@ -110,6 +110,22 @@ impl Worker {
             self.refresh_nodes();
         }
         RunError::ViewClosed
+    }
+
+    /// Waits until this worker, if it has just started, knows its share of each function's `concurrency`.
+    pub async fn wait_for_cap_shares(&self) {
+        let catalog = self.catalog.borrow().clone();
+        if !catalog.functions.values().any(|function| function.cap_of(Some(&function.latest)).is_some()) {
+            return;
+        }
+        let mut view = self.view.clone();
+        let discovery = async {
+            self.refresh_nodes();
+            while self.serving_nodes.is_isolated() && view.changed().await.is_ok() {
+                self.refresh_nodes();
+            }
+        };
+        let _has_found_others = timeout_at(self.serving_nodes.discovery_ends_at, discovery).await.is_ok();
     }
 
     pub(super) fn refresh_nodes(&self) {
