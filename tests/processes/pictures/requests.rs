@@ -1,6 +1,7 @@
 //! What loaders, browsers, crawlers and scripts ask for, and bad input.
 
 use futures::{StreamExt as _, stream};
+use onrush_tests::{cluster::TIMEOUT, wait};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -181,6 +182,13 @@ async fn check_cards(site: &Site) {
     assert_ne!(card("World").await.success().body, plain.body);
     // As markup, this would be refused.
     card("</text><image href='missing.png'/><text>%26%00").await.success();
+
+    card("小").await.success();
+    let names_character = async || {
+        let log = site.cluster.onrush(0, &["logs", "onrush-pictures"]).await.success();
+        if log.contains("U+5C0F") { Ok(()) } else { Err(log) }
+    };
+    wait::until("the character without a font in the log", TIMEOUT, names_character).await;
 
     let outside = r#"<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"><image href="missing.png"/></svg>"#;
     site.transform(outside, "[]", "{}").await.assert_refused(422, "external_reference", "");

@@ -21,7 +21,8 @@ impl Api {
         self.allow(Some(&function.namespace), Operation::ReadLogs)?;
         let catalog = self.catalog(false).await?;
         // The log of a removed function stays until it expires.
-        if !catalog.functions.contains_key(function) && !catalog.retired.contains_key(function) {
+        let is_built_in = function.name.as_str() == onrush_pictures::COMPONENT_NAME;
+        if !is_built_in && !catalog.functions.contains_key(function) && !catalog.retired.contains_key(function) {
             return Err(no_function(function));
         }
         let permit = acquire_permit(&self.log_readers, "log readers")?;
