@@ -52,7 +52,11 @@ def check_screens(page: Page, name: str, screenshots: Path | None) -> None:
     for (screen, size), scheme in zip(SCREENS.items(), ("light", "dark"), strict=True):
         page.set_viewport_size(size)
         page.emulate_media(color_scheme=scheme)
-        page.evaluate("Promise.all([...document.images].map((image) => image.decode()))")
+        # Another width selects another source of `srcset` with the next frame, which would cancel `image.decode()`.
+        page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))")
+        page.wait_for_function("[...document.images].every((image) => image.complete)")
+        broken = page.evaluate("[...document.images].filter((it) => !it.naturalWidth).map((it) => it.currentSrc)")
+        assert not broken, (name, screen, broken)
         violations = [violation["id"] for violation in Axe().run(page).response["violations"]]
         assert not violations, (name, screen, violations)
         assert page.evaluate("document.documentElement.scrollWidth") <= size["width"], "it scrolls sideways"
