@@ -23,7 +23,7 @@ source "$root/scripts/lib/tools.sh"
 readonly TEST_PACKAGES=(
   bubblewrap busybox-static docker-registry libfaketime iproute2 nats-server nginx-light curl nodejs pebble perl
   git gunicorn openssl pgbouncer postgresql python3 python3-django python3-flask python3-pil python3-pip
-  python3-venv sql-migrate xz-utils
+  php-cli python3-venv sql-migrate xz-utils
 )
 # Commands that may also come from elsewhere than Debian, and the packages to install if they are missing.
 declare -rA COMMAND_PACKAGES=(
