@@ -221,8 +221,8 @@ async fn check_snapshots_between(founder: OnrushVersion, joiner: OnrushVersion) 
         let mut member = Member::new(name, cluster.root());
         joiner.install(&mut member);
         cluster.members.push(member);
+        cluster.restart(cluster.members.len() - 1).await;
     }
-    cluster.start_all().await;
     let has_all_voters = |status: &Value| {
         let groups = status["groups"].as_array().expect("groups");
         let has_three = |group: &&Value| group["voters"].as_array().is_some_and(|voters| voters.len() == 3);
