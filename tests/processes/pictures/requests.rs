@@ -183,10 +183,10 @@ async fn check_cards(site: &Site) {
     // As markup, this would be refused.
     card("</text><image href='missing.png'/><text>%26%00").await.success();
 
-    card("小").await.success();
+    card("क").await.success();
     let names_character = async || {
         let log = site.cluster.onrush(0, &["logs", "onrush-pictures"]).await.success();
-        if log.contains("U+5C0F") { Ok(()) } else { Err(log) }
+        if log.contains("U+0915") { Ok(()) } else { Err(log) }
     };
     wait::until("the character without a font in the log", TIMEOUT, names_character).await;
 
