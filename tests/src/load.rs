@@ -9,6 +9,9 @@ use std::{
 use tokio::{task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 
+/// Of the body of a successful call.
+const KEPT_CHARACTERS: usize = 40;
+
 /// A finished call.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Call {
@@ -16,7 +19,7 @@ pub struct Call {
     pub status: Option<u16>,
     /// The node that ran it.
     pub node: String,
-    /// The body of an error reply, or the client's error.
+    /// The body of an error reply, the start of any other body, or the client's error.
     pub body: String,
     /// When it was sent, since the start of the load.
     pub sent: Duration,
@@ -92,7 +95,9 @@ impl Load {
 pub(crate) async fn send_call(http: &reqwest::Client, url: &str, started: Instant) -> Call {
     let sent = started.elapsed();
     let (status, node, body) = match fetch(http, url).await {
-        Ok((status, node, _)) if (200..300).contains(&status) => (Some(status), node, String::new()),
+        Ok((status, node, body)) if (200..300).contains(&status) => {
+            (Some(status), node, body.chars().take(KEPT_CHARACTERS).collect())
+        }
         Ok((status, node, body)) => (Some(status), node, body),
         Err(error) => (None, String::new(), format!("{error:?}")),
     };

@@ -371,12 +371,13 @@ impl ScenarioRunner {
         if report.repeated_calls > 0 {
             report.violations.push(format!("{} calls ran more than once", report.repeated_calls));
         }
-        let succeeded = calls.len() - report.failed_calls.values().sum::<usize>();
-        if succeeded > executed {
-            report.violations.push(format!("{succeeded} calls succeeded, but only {executed} were executed"));
+        // The function replies with the result of its request to the counter, which an unplugged node cannot reach.
+        let reported = calls.iter().filter(|call| call.status == Some(200) && call.body.starts_with("200 ")).count();
+        if reported > executed {
+            report.violations.push(format!("{reported} calls succeeded, but only {executed} were executed"));
         }
-        let has_coverage = succeeded >= MIN_COVERAGE && report.checked_operations >= MIN_COVERAGE;
-        ensure!(has_coverage, "no coverage: {succeeded} calls, {} register operations", report.checked_operations);
+        let has_coverage = reported >= MIN_COVERAGE && report.checked_operations >= MIN_COVERAGE;
+        ensure!(has_coverage, "no coverage: {reported} calls, {} register operations", report.checked_operations);
         Ok(())
     }
 }
