@@ -69,6 +69,7 @@ pub struct RaftGroup<S: StateMachine> {
     pub(crate) snapshot: Arc<StoredSnapshot>,
     pub(crate) log_size: LogSize,
     pub(crate) write_latency: WriteLatency,
+    pub(crate) is_saving_vote: watch::Receiver<bool>,
     /// Tells whether the storage is still open.
     open_rows: Weak<dyn RowStore>,
     /// When this node last left the group and deleted its state.
@@ -127,6 +128,7 @@ impl<S: StateMachine> RaftGroup<S> {
         let Storage { mut log, state, bulk_worker, view, applied, departure } = storage;
         let log_size = log.size();
         let write_latency = log.write_latency();
+        let is_saving_vote = log.is_saving_vote();
         let open_rows = log.open_rows();
         log.purge_only_applied(applied.clone());
         let view_sender = state.view_sender();
@@ -147,6 +149,7 @@ impl<S: StateMachine> RaftGroup<S> {
             snapshot,
             log_size,
             write_latency,
+            is_saving_vote,
             open_rows,
             departure,
             is_handing_over: AtomicBool::new(false),
@@ -214,6 +217,7 @@ impl<S: StateMachine> RaftGroup<S> {
             why = self.watch_core() => Err(GroupError::Stopped(why)),
             why = self.limit_log() => Err(GroupError::Stopped(why)),
             never = self.watch_leader() => match never {},
+            never = self.block_campaigns_after_votes() => match never {},
             ended = &mut proposer => Err(GroupError::Stopped(format!("the proposer ended: {ended:?}"))),
             ended = &mut reads => Err(GroupError::Stopped(format!("the task of linearizable reads ended: {ended:?}"))),
         }

@@ -45,9 +45,12 @@ impl<S: StateMachine> RaftGroup<S> {
         let _suspended = SuspendedLeader::new(self);
         let mut metrics = self.raft.metrics();
 
+        // The metrics lack the proposals that wait in openraft's inbox, for long if the disk is slow.
+        let last = self.raft.with_raft_state(|state| state.log_ids.last().copied()).await;
+        let last = last.map_err(|fatal| fatal.to_string())?;
         let has_whole_log = |metrics: &RaftMetrics<S>| {
             let matched = metrics.replication.as_ref().and_then(|followers| *followers.get(&successor.0)?);
-            !metrics.state.is_leader() || matched.map(|id| id.index) >= metrics.last_log_index
+            !metrics.state.is_leader() || matched >= last
         };
         if timeout(self.config.election_max, metrics.wait_until(has_whole_log)).await.is_err() {
             return Err(format!("node {successor} lacks the end of the log"));

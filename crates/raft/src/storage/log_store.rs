@@ -58,6 +58,7 @@ pub(crate) struct LogStore<S: StateMachine> {
     written: WrittenLog,
     size: LogSize,
     latency: WriteLatency,
+    is_saving_vote: watch::Sender<bool>,
     /// The last applied index, if purging waits for it.
     applied: Option<watch::Receiver<u64>>,
 }
@@ -93,7 +94,16 @@ impl<S: StateMachine> LogStore<S> {
     ) -> Self {
         let recent = RecentEntries::new(max_read);
         let reader = LogReader { disk: disk.clone(), worker: readers, max_read, recent };
-        Self { disk, writer, reader, written, size, latency: WriteLatency::default(), applied: None }
+        Self {
+            disk,
+            writer,
+            reader,
+            written,
+            size,
+            latency: WriteLatency::default(),
+            is_saving_vote: watch::Sender::new(false),
+            applied: None,
+        }
     }
 
     pub(crate) fn reader(&self) -> LogReader<S> {
@@ -108,6 +118,11 @@ impl<S: StateMachine> LogStore<S> {
     /// How long appends to this log take, from now on.
     pub(crate) fn write_latency(&self) -> WriteLatency {
         self.latency.clone()
+    }
+
+    /// Whether a vote is being written.
+    pub(crate) fn is_saving_vote(&self) -> watch::Receiver<bool> {
+        self.is_saving_vote.subscribe()
     }
 
     /// Can be upgraded for as long as any part of the storage has the disk open.
@@ -269,7 +284,10 @@ impl<S: StateMachine> RaftLogStorage<TypeConfig<S>> for LogStore<S> {
         let next = WrittenLog { vote: Some(*vote), ..self.written.clone() };
         let stored = encode_stored(ClusterVersion::FIRST, &vote.to_message());
         let row = RowChange::Put(Table::Meta, VOTE_KEY.to_vec(), stored);
-        Ok(self.write(vec![row], next).await?)
+        self.is_saving_vote.send_replace(true);
+        self.write(vec![row], next).await?;
+        self.is_saving_vote.send_replace(false);
+        Ok(())
     }
 
     /// Only a hint for the next start, so it is not synced. It cannot reach the disk before the entries that it refers

@@ -167,6 +167,38 @@ async fn forwarded_writes_succeed_while_every_disk_is_slow() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
+    let mut voters = Voters::start().await;
+    voters.disk_delays.iter().for_each(|delay| *delay.lock() = Duration::from_millis(1_100));
+    voters.nodes.remove(0).stop(&voters.networks[0]).await;
+    let elected =
+        futures::future::select_all(voters.nodes.iter().map(|node| Box::pin(node.group.wait_until_elected())));
+    timeout(TIMEOUT * 2, elected).await.expect("a leader");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_leader_hands_over_in_one_term_while_proposals_wait_for_its_disk() {
+    let voters = Voters::start().await;
+    let leader = Arc::clone(&voters.nodes[0].group);
+    let term = leader.term();
+    *voters.disk_delays[0].lock() = Duration::from_millis(100);
+    let mut request = 0;
+    while voters.nodes[1].group.leader().is_none_or(|leader| leader == NodeId(1)) {
+        request += 1;
+        assert!(request < 1_000, "node 1 still leads");
+        if request == 20 {
+            voters.networks[0].draining.lock().insert(NodeId(1));
+        }
+        let leader = Arc::clone(&leader);
+        tokio::spawn(
+            async move { leader.propose(vec![Addition { request, amount: 1 }], Instant::now() + TIMEOUT).await },
+        );
+        sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(voters.nodes[1].group.term(), term + 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_with_a_slow_disk_hands_over_only_to_a_voter_with_a_fast_one() {
     for (follower_delay_ms, stays) in [(0, false), (130, true)] {
         let voters = Voters::start().await;
