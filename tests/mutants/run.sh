@@ -32,13 +32,16 @@ copy_tree() {
   (cd "$tree" && sed -n 's,^+++ b/,,p' "$root"/tests/mutants/*.patch | sort -u | xargs -r touch -c)
 }
 
-# Starts from a copy of the existing build, so that the dependencies are not compiled again. Cargo removes our own
-# crates from it, which are most of its size.
+# Starts from a copy of the existing build, so that the dependencies are not compiled again. Our own crates, which are
+# most of its size, are left out, and cargo removes what remains of them.
 reuse_build() {
   if [[ -d $work/build || ! -d $target/debug ]]; then return; fi
   rm -rf "$work/build.part"
   mkdir -p "$work/build.part"
-  cp -a --reflink=auto "$target/CACHEDIR.TAG" "$target/debug" "$work/build.part/"
+  # Cargo cleans only a directory with this tag, and writes it only into one that it has created itself.
+  echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$work/build.part/CACHEDIR.TAG"
+  tar -c -C "$target" --format=posix --exclude=debug/incremental --exclude='debug/build/onrush*' debug |
+    tar -x -C "$work/build.part"
   (cd "$root" && cargo clean --quiet --workspace --target-dir "$work/build.part")
   mv "$work/build.part" "$work/build"
 }
