@@ -46,7 +46,7 @@ async fn logs_are_merged_over_nodes_and_every_node_has_metrics() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_away_for_long_catches_up_by_a_snapshot() {
-    let settings = "[tune.consensus]\nsnapshot-every = 20\nkeep-behind-snapshot = 5\nlag-threshold = 30\n";
+    let settings = "[tune.consensus]\nsnapshot-every = 20\nkeep-behind-snapshot = 5\n";
     let mut cluster = Cluster::start_with(EXE, 3, settings).await;
     let voters = |status: &serde_json::Value| {
         status["nodes"].as_array().unwrap().iter().filter(|node| node["voter"] == true).count() == 3

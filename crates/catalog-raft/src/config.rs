@@ -28,8 +28,6 @@ pub struct Config {
     pub snapshot_every: u64,
     /// Number of log entries that are kept behind the snapshot, for followers that are slightly late.
     pub keep_behind_snapshot: u64,
-    /// A follower that lacks more log entries than this gets a snapshot. Must be above `snapshot-every`.
-    pub lag_threshold: u64,
     /// Maximum number of log entries in one request to a follower.
     pub max_payload_entries: u64,
     /// Maximum size of a message between nodes. A log entry has at most half of it.
@@ -108,7 +106,6 @@ impl Default for Config {
             install_snapshot_timeout: raft.install_snapshot_timeout,
             snapshot_every: raft.snapshot_every,
             keep_behind_snapshot: raft.keep_behind_snapshot,
-            lag_threshold: raft.lag_threshold,
             max_payload_entries: raft.max_payload_entries,
             largest_message: raft.largest_message,
             largest_proposal: ByteSize::kib(256),
@@ -171,7 +168,6 @@ impl Config {
             install_snapshot_timeout: self.install_snapshot_timeout,
             snapshot_every: self.snapshot_every,
             keep_behind_snapshot: self.keep_behind_snapshot,
-            lag_threshold: self.lag_threshold,
             max_payload_entries: self.max_payload_entries,
             largest_message: self.largest_message,
             queue: self.queue,
@@ -205,8 +201,8 @@ mod tests {
     #[test]
     fn each_violated_rule_is_reported() {
         let largest_proposal = ByteSize::mib(2);
-        let invalid = Config { lag_threshold: 1_000, largest_proposal, ..Config::default() };
+        let invalid = Config { snapshot_every: 0, largest_proposal, ..Config::default() };
         let problems = invalid.problems().join("\n");
-        assert!(problems.contains("lag-threshold") && problems.contains("largest-proposal"), "{problems}");
+        assert!(problems.contains("snapshot-every") && problems.contains("largest-proposal"), "{problems}");
     }
 }

@@ -75,8 +75,8 @@ impl Config {
         let is_inverted =
             self.namespace_bytes.zip(self.total_bytes).is_some_and(|(namespace, total)| namespace > total);
         let own_problems = is_inverted.then(|| "total-bytes: must not be below namespace-bytes".to_owned());
-        // The group's `lag-threshold` follows from `snapshot-every`, and its `longest-wait` is `timeout` here.
-        let group = GroupConfig { lag_threshold: u64::MAX, ..self.group_config(ClusterVersionRange::SUPPORTED) };
+        // The group's `longest-wait` is `timeout` here.
+        let group = self.group_config(ClusterVersionRange::SUPPORTED);
         let group_problems = group.problems().into_iter().map(|problem| problem.replace("longest-wait:", "timeout:"));
         group_problems.chain(own_problems).collect()
     }
@@ -90,7 +90,6 @@ impl Config {
             election_max: self.election_max,
             snapshot_every: self.snapshot_every,
             keep_behind_snapshot: self.snapshot_every / 2,
-            lag_threshold: self.snapshot_every * 2,
             queue: self.queue,
             batch: 1_024,
             batch_bytes,

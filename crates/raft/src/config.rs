@@ -26,8 +26,6 @@ pub struct GroupConfig {
     pub snapshot_every: u64,
     /// Number of entries that are kept behind the snapshot, for followers that are slightly late.
     pub keep_behind_snapshot: u64,
-    /// A follower that lacks more entries than this gets a snapshot. Must be above `snapshot_every`.
-    pub lag_threshold: u64,
     /// Maximum number of entries in one request to a follower.
     pub max_payload_entries: u64,
     /// Maximum size of a message between nodes. An entry has at most half of it.
@@ -75,7 +73,6 @@ impl Default for GroupConfig {
             install_snapshot_timeout: Duration::from_secs(30),
             snapshot_every: 1_000,
             keep_behind_snapshot: 1_000,
-            lag_threshold: 5_000,
             max_payload_entries: 64,
             largest_message: ByteSize::mib(1),
             queue: 4_096,
@@ -106,7 +103,6 @@ impl GroupConfig {
             (self.heartbeat.saturating_mul(3) <= self.election_min, "election-min: must be at least three heartbeats"),
             (slice >= 1, "election-max: must be at least 8ms above election-min"),
             (self.snapshot_every > 0, "snapshot-every: must be above 0"),
-            (self.lag_threshold > self.snapshot_every, "lag-threshold: must be above snapshot-every"),
             (self.max_payload_entries > 0, "max-payload-entries: must be above 0"),
             (self.batch_bytes.0 <= self.largest_message.0 / 2, "largest-message: must be at least twice batch-bytes"),
             (self.batch_bytes <= self.queue_bytes, "queue-bytes: must not be below batch-bytes"),
@@ -156,7 +152,6 @@ impl GroupConfig {
             election_timeout_max: election_timeout.end,
             install_snapshot_timeout: to_millis(self.install_snapshot_timeout),
             max_payload_entries: self.max_payload_entries,
-            replication_lag_threshold: self.lag_threshold,
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             // The group cuts the log itself.
             max_in_snapshot_log_to_keep: u64::MAX,
@@ -198,8 +193,8 @@ mod tests {
     #[test]
     fn each_violated_rule_is_reported() {
         let election_min = Duration::from_millis(200);
-        let invalid = GroupConfig { lag_threshold: 1_000, election_min, ..GroupConfig::default() };
+        let invalid = GroupConfig { snapshot_every: 0, election_min, ..GroupConfig::default() };
         let problems = invalid.problems().join("\n");
-        assert!(problems.contains("lag-threshold") && problems.contains("election-min"), "{problems}");
+        assert!(problems.contains("snapshot-every") && problems.contains("election-min"), "{problems}");
     }
 }

@@ -90,7 +90,7 @@ struct TestNode {
 
 /// Small limits, so that a node which was away gets a snapshot.
 fn config() -> GroupConfig {
-    GroupConfig { snapshot_every: 20, keep_behind_snapshot: 5, lag_threshold: 30, ..GroupConfig::default() }
+    GroupConfig { snapshot_every: 20, keep_behind_snapshot: 5, ..GroupConfig::default() }
 }
 
 async fn start_group(

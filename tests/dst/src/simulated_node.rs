@@ -64,7 +64,6 @@ fn consensus_config(machine: &SimulatedMachine) -> Config {
         highest_level: *machine.highest_version.lock(),
         snapshot_every: 25,
         keep_behind_snapshot: 10,
-        lag_threshold: 30,
         // A run lasts seconds, and dead voters are replaced after minutes by default.
         voter_dead_after: Duration::from_secs(1),
         ..Config::default()
