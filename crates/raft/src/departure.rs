@@ -80,7 +80,7 @@ impl<S: StateMachine> RaftGroup<S> {
 
     async fn request_members(&self, peer: NodeId) -> Result<MembersReply, CallFailure> {
         let channel = self.network.channel(peer).map_err(|status| CallFailure::not_sent(status.message()))?;
-        let request = ReadIndexRequest { group: self.member.group.0 };
+        let request = ReadIndexRequest { group: self.member.group.0, relay: false };
         let reply = timeout(self.config.forward_timeout, CatalogClient::new(channel).members(request)).await;
         let reply = reply.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
         reply.map(tonic::Response::into_inner).map_err(|status| CallFailure::classify(&status, &*self.network))

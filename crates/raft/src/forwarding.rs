@@ -1,4 +1,5 @@
-//! Proposals and reads through the leader on another node.
+//! Proposals and reads through the leader on another node. A node that hears the leader but cannot reach it sends them
+//! through a peer.
 
 use bytes::Bytes;
 use onrush_types::{NodeId, to_millis};
@@ -22,15 +23,17 @@ impl<S: StateMachine> RaftGroup<S> {
         expiry: Instant,
         deadline: Instant,
     ) -> Result<CommittedBatch<S>, CallFailure> {
-        let channel = self.network.channel(leader).map_err(|status| CallFailure::not_sent(status.message()))?;
+        let recipient = self.find_relay(leader).unwrap_or(leader);
+        let channel = self.network.channel(recipient).map_err(|status| CallFailure::not_sent(status.message()))?;
         let client = CatalogClient::new(channel).max_decoding_message_size(self.config.max_message_bytes());
         let due = deadline.min(Instant::now() + self.config.forward_timeout);
         let request = CommitRequest {
             commands: commands.iter().map(|command| Bytes::from(S::encode_command(command))).collect(),
             timeout_ms: to_millis(deadline.saturating_duration_since(Instant::now())),
             group: self.member.group.0,
+            relay: recipient != leader,
         };
-        let send = self.proposals.leader_clocks.send(leader, expiry.min(due), move |dated| {
+        let send = self.proposals.leader_clocks.send(recipient, expiry.min(due), move |dated| {
             let mut client = client.clone();
             let request = dated.map(|()| request.clone());
             async move { client.commit(request).await }
@@ -63,9 +66,10 @@ impl<S: StateMachine> RaftGroup<S> {
 
     /// Asks the leader for the index that a linearizable read must have applied.
     pub(crate) async fn request_read_index(&self, leader: NodeId, deadline: Instant) -> Result<u64, CallFailure> {
-        let channel = self.network.channel(leader).map_err(|status| CallFailure::not_sent(status.message()))?;
+        let recipient = self.find_relay(leader).unwrap_or(leader);
+        let channel = self.network.channel(recipient).map_err(|status| CallFailure::not_sent(status.message()))?;
         let deadline = deadline.min(Instant::now() + self.config.forward_timeout);
-        let request = ReadIndexRequest { group: self.member.group.0 };
+        let request = ReadIndexRequest { group: self.member.group.0, relay: recipient != leader };
         match timeout_at(deadline, CatalogClient::new(channel).read_index(request)).await {
             Ok(Ok(reply)) => Ok(reply.into_inner().index),
             Ok(Err(status)) => Err(self.classify_failure(&status)),

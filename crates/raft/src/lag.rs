@@ -142,6 +142,14 @@ impl<S: StateMachine> RaftGroup<S> {
         })
     }
 
+    /// A peer that reaches the leader, if this node does not.
+    pub(crate) fn find_relay(&self, leader: NodeId) -> Option<NodeId> {
+        if !self.reachability.is_unreachable(leader) {
+            return None;
+        }
+        self.lag.find_peers(|node, peer| node != leader && peer.leader == Some(leader)).pop_first()
+    }
+
     fn reachable_leader(&self) -> Option<NodeId> {
         self.leader().filter(|leader| self.has_quorum() && !self.reachability.is_unreachable(*leader))
     }

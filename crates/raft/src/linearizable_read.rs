@@ -126,6 +126,15 @@ impl<S: StateMachine> RaftGroup<S> {
         self.reads.leader.join(deadline, no_majority).await.map_err(ReadIndexFailure::Unconfirmed)
     }
 
+    /// The index of a read that a node without a link to the leader has sent here.
+    pub(crate) async fn relay_read_index(&self) -> Result<u64, ReadIndexFailure> {
+        let permit = self.reads.permits.try_acquire();
+        let _permit = permit.map_err(|_| ReadIndexFailure::Overloaded(too_many_reads()))?;
+        let deadline = Instant::now() + self.config.forward_timeout;
+        let index = self.reads.local.join(deadline, || ProposeError::Unavailable(no_majority())).await;
+        index.map_err(|error| ReadIndexFailure::Unconfirmed(error.to_string()))
+    }
+
     /// Runs both queues of reads until `stop` is cancelled.
     pub(crate) async fn run_reads(self: Arc<Self>, stop: CancellationToken) {
         let Some(local_reads) = self.reads.local.take_receiver() else { return };

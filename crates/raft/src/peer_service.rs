@@ -46,7 +46,7 @@ trait GroupEndpoint: Send + Sync {
         chunks: Streaming<SnapshotChunk>,
     ) -> Result<messages::SnapshotReply, Status>;
     async fn commit(&self, request: messages::CommitRequest) -> Result<messages::CommitReply, Status>;
-    async fn read_index(&self) -> Result<messages::ReadIndexReply, Status>;
+    async fn read_index(&self, request: messages::ReadIndexRequest) -> Result<messages::ReadIndexReply, Status>;
     async fn members(&self) -> Result<messages::MembersReply, Status>;
     async fn campaign(&self, term: u64) -> Result<(), Status>;
 }
@@ -144,7 +144,8 @@ impl Catalog for PeerService {
         &self,
         request: Request<messages::ReadIndexRequest>,
     ) -> Result<Response<messages::ReadIndexReply>, Status> {
-        self.groups.find(request.into_inner().group)?.read_index().await.map(Response::new)
+        let request = request.into_inner();
+        self.groups.find(request.group)?.read_index(request).await.map(Response::new)
     }
 
     async fn members(
@@ -178,6 +179,11 @@ impl<S: StateMachine> RaftGroup<S> {
             return Err(outdated_member());
         }
         Ok(())
+    }
+
+    /// A node that needs a relay itself is none, so that no request goes in a circle.
+    fn can_relay(&self) -> bool {
+        self.unreachable_leader().is_none()
     }
 
     fn refuse_read(&self, failure: ReadIndexFailure) -> Status {
@@ -324,16 +330,22 @@ impl<S: StateMachine> GroupEndpoint for RaftGroup<S> {
         }
         let commands = request.commands.into_iter().map(S::decode_command).collect::<Result<Vec<_>, _>>()?;
         let limit = Duration::from_millis(request.timeout_ms).min(self.config.longest_wait);
-        let committed = self.propose_as_leader(commands, Instant::now() + limit).await;
+        let deadline = Instant::now() + limit;
+        let committed = if request.relay && self.can_relay() {
+            self.propose(commands, deadline).await
+        } else {
+            self.propose_as_leader(commands, deadline).await
+        };
         let committed =
             committed.map_err(|failure| refusal(failure.error.code(), &failure.error.to_string(), failure.leader))?;
         let outcomes = committed.outcomes.iter().map(|outcome| S::encode_outcome(outcome).into()).collect();
         Ok(messages::CommitReply { outcomes, index: committed.index })
     }
 
-    async fn read_index(&self) -> Result<messages::ReadIndexReply, Status> {
-        let index = self.read_index_as_leader().await.map_err(|failure| self.refuse_read(failure))?;
-        Ok(messages::ReadIndexReply { index })
+    async fn read_index(&self, request: messages::ReadIndexRequest) -> Result<messages::ReadIndexReply, Status> {
+        let relays = request.relay && self.can_relay();
+        let index = if relays { self.relay_read_index().await } else { self.read_index_as_leader().await };
+        Ok(messages::ReadIndexReply { index: index.map_err(|failure| self.refuse_read(failure))? })
     }
 
     async fn members(&self) -> Result<messages::MembersReply, Status> {

@@ -99,6 +99,19 @@ async fn a_follower_that_cannot_connect_to_its_leader_is_cut_off_also_without_go
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_that_cannot_connect_to_its_leader_writes_and_reads_through_a_peer() {
+    let voters = Voters::start().await;
+    voters.block(2, 0);
+    sleep(SETTLING_TIME).await;
+    assert_eq!(voters.check_each(RaftGroup::is_cut_off), [false, false, true]);
+
+    voters.nodes[2].add(1, 1).await;
+    voters.nodes[0].add(2, 1).await;
+    voters.nodes[2].group.read(Instant::now() + TIMEOUT).await.unwrap();
+    assert_eq!(voters.nodes[2].group.applied_index(), voters.nodes[0].group.applied_index());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_whose_disk_hangs_is_behind_also_without_gossip() {
     let voters = Voters::start().await;
     voters.gossiping.lock().clear();
