@@ -32,6 +32,18 @@ const PROMPT_CONNECTION_WINDOW: u32 = 4 << 20;
 /// are read, counted and joined one by one.
 const MAX_FRAME_BYTES: u32 = 256 << 10;
 
+/// What differs between the kinds of connections.
+#[derive(Clone, Copy)]
+struct ConnectionOptions {
+    window: u32,
+    /// After this much silence the peer is pinged. The connection fails if the answer takes [`PING_TIMEOUT`].
+    ping_interval: Duration,
+}
+
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_OPTIONS: ConnectionOptions =
+    ConnectionOptions { window: CONNECTION_WINDOW, ping_interval: Duration::from_secs(10) };
+
 /// The member that sent a request, as proven by its certificate. The listener for peers adds it to the request's
 /// extensions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +77,7 @@ struct ChannelPool {
     cluster: ClusterId,
     network: Arc<dyn Network>,
     find: Arc<dyn FindPeer>,
-    connection_window: u32,
+    options: ConnectionOptions,
     /// The channel of each node, with the address that it connects to.
     channels: Mutex<BTreeMap<NodeId, (String, PeerChannel)>>,
 }
@@ -98,16 +110,29 @@ impl Interceptor for RecipientInterceptor {
 impl PeerChannels {
     /// Channels for a member of `cluster`.
     pub fn new(cluster: ClusterId, network: Arc<dyn Network>, find: Arc<dyn FindPeer>) -> Self {
-        Self::with_window(cluster, network, find, CONNECTION_WINDOW)
+        Self::with_options(cluster, network, find, DEFAULT_OPTIONS)
+    }
+
+    /// Channels that notice a broken link sooner. Other requests have a short time limit, but a call may take minutes,
+    /// and only the connection's failure ends its client's wait.
+    pub fn for_calls(cluster: ClusterId, network: Arc<dyn Network>, find: Arc<dyn FindPeer>) -> Self {
+        let options = ConnectionOptions { ping_interval: Duration::from_secs(3), ..DEFAULT_OPTIONS };
+        Self::with_options(cluster, network, find, options)
     }
 
     /// Channels whose responses are all read as they arrive. One that is left unread would stop the others.
     pub fn for_prompt_readers(cluster: ClusterId, network: Arc<dyn Network>, find: Arc<dyn FindPeer>) -> Self {
-        Self::with_window(cluster, network, find, PROMPT_CONNECTION_WINDOW)
+        let options = ConnectionOptions { window: PROMPT_CONNECTION_WINDOW, ..DEFAULT_OPTIONS };
+        Self::with_options(cluster, network, find, options)
     }
 
-    fn with_window(cluster: ClusterId, network: Arc<dyn Network>, find: Arc<dyn FindPeer>, window: u32) -> Self {
-        let pool = ChannelPool { cluster, network, find, connection_window: window, channels: Mutex::default() };
+    fn with_options(
+        cluster: ClusterId,
+        network: Arc<dyn Network>,
+        find: Arc<dyn FindPeer>,
+        options: ConnectionOptions,
+    ) -> Self {
+        let pool = ChannelPool { cluster, network, find, options, channels: Mutex::default() };
         Self { inner: Arc::new(pool) }
     }
 
@@ -124,8 +149,8 @@ impl PeerChannels {
         {
             return Ok(channel.clone());
         }
-        let ChannelPool { network, connection_window, .. } = &*self.inner;
-        let channel = dial_with_window(network, &address, Some(node), CONNECT_TIMEOUT, *connection_window)?;
+        let ChannelPool { network, options, .. } = &*self.inner;
+        let channel = dial_with_options(network, &address, Some(node), CONNECT_TIMEOUT, *options)?;
         let channel = PeerChannel::new(channel, RecipientInterceptor::new(self.inner.cluster, node)?);
         // Ids are never reused, so the channels of former members would pile up.
         channels.retain(|known, _| self.inner.find.find(*known).is_some());
@@ -155,15 +180,15 @@ pub fn dial(
     node: Option<NodeId>,
     timeout: Duration,
 ) -> Result<Channel, Status> {
-    dial_with_window(network, address, node, timeout, CONNECTION_WINDOW)
+    dial_with_options(network, address, node, timeout, DEFAULT_OPTIONS)
 }
 
-fn dial_with_window(
+fn dial_with_options(
     network: &Arc<dyn Network>,
     address: &str,
     node: Option<NodeId>,
     timeout: Duration,
-    connection_window: u32,
+    options: ConnectionOptions,
 ) -> Result<Channel, Status> {
     let uri = Uri::builder().scheme("http").authority(address).path_and_query("/").build();
     let uri = uri.map_err(|error| {
@@ -181,13 +206,13 @@ fn dial_with_window(
         .connect_timeout(timeout)
         .tcp_nodelay(true)
         .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(connection_window)
+        .initial_connection_window_size(options.window)
         .max_frame_size(MAX_FRAME_BYTES)
         // The late answer to a cancelled request counts as an error, and the count never falls. With a limit, load
         // probes that time out would end the connection with all its calls, again and again in a busy cluster.
         .http2_max_local_error_reset_streams(None)
-        .http2_keep_alive_interval(Duration::from_secs(10))
-        .keep_alive_timeout(Duration::from_secs(5))
+        .http2_keep_alive_interval(options.ping_interval)
+        .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true);
     Ok(endpoint.connect_with_connector_lazy(connect))
 }
