@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::EXE;
 
-/// Two nodes, of which only the second may reach the service that the function `app` needs, except for `/ping`.
-async fn start_with_broken_first_node(flags: &[&str]) -> Cluster {
+/// Two nodes, of which only the second may reach the service that these functions need, except for `/ping`.
+async fn start_with_broken_first_node(functions: &[&str], flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::new(EXE, 2, "[tune.calls]\nretry-pause = '50ms'\n");
     let config = cluster.root().join("healthy.toml");
     let settings = fs::read_to_string(&cluster.members[1].config).unwrap();
@@ -22,16 +22,18 @@ async fn start_with_broken_first_node(flags: &[&str]) -> Cluster {
     let code =
         format!("export default ({{ url }}) => url.endsWith('/ping') ? new Response() : fetch('{service}/readyz')");
     fs::write(&script, code).unwrap();
-    let deploy = [&["deploy", "app", "--js", script.to_str().unwrap(), "--egress", &service], flags].concat();
-    cluster.onrush(0, &deploy).await.success();
+    for function in functions {
+        let deploy = [&["deploy", function, "--js", script.to_str().unwrap(), "--egress", &service], flags].concat();
+        cluster.onrush(0, &deploy).await.success();
+    }
     cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_and_retries_leave_a_worker_that_cannot_reach_a_service_and_the_status_names_it() {
-    let cluster = start_with_broken_first_node(&[]).await;
+    let cluster = start_with_broken_first_node(&["shop"], &[]).await;
     // Before any share of failures is known, a retry already changes the worker.
-    let id = cluster.onrush(0, &["invoke", "app", "--async"]).await.success();
+    let id = cluster.onrush(0, &["invoke", "shop", "--async"]).await.success();
     let url = format!("{}/v1/calls/{}/result", cluster.members[0].api(), id.trim());
     let has_ended = async || {
         let response = cluster.http.get(&url).send().await.unwrap();
@@ -42,14 +44,26 @@ async fn calls_and_retries_leave_a_worker_that_cannot_reach_a_service_and_the_st
 
     let mut failed = 0;
     for path in ["/ping", "/", "/", "/"].repeat(20) {
-        failed += usize::from(cluster.call(0, &format!("/function/app{path}")).await.unwrap().0 != 200);
+        failed += usize::from(cluster.call(0, &format!("/function/shop{path}")).await.unwrap().0 != 200);
     }
     assert!((1..=8).contains(&failed), "{failed} of 60 calls failed");
-    let finding = "worker n1 is avoided for app.default: calls fail there";
+    let finding = "worker n1 is avoided for shop.default: calls fail there";
     let warnings = cluster.status(1).await["warnings"].to_string();
     assert!(warnings.contains(finding), "{warnings}");
     let doctor = cluster.onrush(1, &["doctor"]).await.stdout;
     assert!(doctor.contains(finding), "{doctor}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_function_with_a_concurrency_of_one_leaves_the_worker_that_has_it_and_fails() {
+    // By their names, each of the two nodes has the share of one of them.
+    let functions = ["app", "shop"];
+    let cluster = start_with_broken_first_node(&functions, &["--concurrency", "1"]).await;
+    let mut failed = 0;
+    for function in functions.repeat(15) {
+        failed += usize::from(cluster.call(1, &format!("/function/{function}")).await.unwrap().0 != 200);
+    }
+    assert!((1..=8).contains(&failed), "{failed} of 30 calls failed");
 }
 
 #[tokio::test(flavor = "multi_thread")]

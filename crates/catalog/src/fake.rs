@@ -39,6 +39,15 @@ impl FakeStore {
         })
     }
 
+    /// Changes the cluster version, which is the oldest one at first.
+    pub fn set_level(&self, level: ClusterVersion) {
+        self.catalog.send_modify(|catalog| {
+            if let Some(cluster) = &mut Arc::make_mut(catalog).cluster {
+                cluster.level = Some(level);
+            }
+        });
+    }
+
     /// Simulates the loss of the quorum, or its return.
     pub fn set_down(&self, down: bool) {
         self.has_quorum.store(!down, std::sync::atomic::Ordering::SeqCst);

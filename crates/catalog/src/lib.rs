@@ -41,7 +41,8 @@ pub use self::{
     function::{Alias, Function, FunctionVersion, Release, Trigger},
     health::{ClusterHealth, GroupHealth, HealthAge, NodeHealth},
     placement::{
-        MIN_REPLICAS, catalog_membership, owner_of, replica_nodes, serves, serving, share_of_cap, storage_nodes,
+        MIN_REPLICAS, cap_holders, catalog_membership, owner_of, replica_nodes, serves, serving, share_of_cap,
+        storage_nodes,
     },
     request::{ClientRequest, Receipt, SeenFunction},
     secret::{ActiveKeys, SECRETS_IN_ALL, SECRETS_PER_NAMESPACE, SecretRecord, in_namespace},

@@ -1,7 +1,7 @@
 //! Placement: which nodes hold data, which serve calls, and how a function's cluster-wide cap is divided among them.
 //! Router and worker compute it independently; the division is exact while their cluster views agree.
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use onrush_types::{ClusterView, Feature, FunctionName, MembershipTarget, NodeId, NodeInfo, mix_bits, stable_hash};
 
@@ -41,18 +41,20 @@ pub fn serving(view: &ClusterView, catalog: &Catalog) -> Vec<NodeId> {
     view.nodes.values().filter(|node| serves(node, catalog)).map(|node| node.id).collect()
 }
 
-/// Node `me`'s share of a cluster-wide cap. The cap is divided among min(cap, nodes) nodes, chosen by rendezvous
-/// hashing, so that few shares move when a node joins or leaves.
+/// The min(cap, nodes) nodes that have a share of a cluster-wide cap. Its permits are dealt to them in turn. They are
+/// chosen by rendezvous hashing, so that few shares move when a node joins or leaves.
+pub fn cap_holders(cap: u32, function: &FunctionName, nodes: &[NodeId]) -> Vec<NodeId> {
+    let mut holders = nodes.to_vec();
+    holders.sort_by_cached_key(|node| Reverse((weight(function, *node), *node)));
+    holders.truncate(cap as usize);
+    holders
+}
+
+/// Node `me`'s share of a cluster-wide cap.
 pub fn share_of_cap(cap: u32, function: &FunctionName, nodes: &[NodeId], me: NodeId) -> u32 {
-    let Ok(count) = u32::try_from(nodes.len()) else { return 0 };
-    let chosen = cap.min(count);
-    if chosen == 0 || !nodes.contains(&me) {
-        return 0;
-    }
-    let mine = (weight(function, me), me);
-    let above = nodes.iter().filter(|node| (weight(function, **node), **node) > mine).count();
-    let Ok(rank) = u32::try_from(above) else { return 0 };
-    if rank >= chosen { 0 } else { cap / chosen + u32::from(rank < cap % chosen) }
+    let holders = cap_holders(cap, function, nodes);
+    let Some(rank) = holders.iter().position(|node| *node == me) else { return 0 };
+    u32::try_from((cap as usize - rank).div_ceil(holders.len())).unwrap_or(cap)
 }
 
 /// The node that owns a key: the first of `nodes` by rendezvous hashing. Only the keys of a node that joins or leaves

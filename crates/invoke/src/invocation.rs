@@ -1,7 +1,7 @@
 //! One call of a function: its target, deadline and request.
 
 use http::HeaderName;
-use onrush_types::{FunctionName, InvocationId, Revision, VersionNumber};
+use onrush_types::{FunctionName, InvocationId, NodeId, Revision, VersionNumber};
 
 use crate::{Body, Deadline, EventCall, SharingOptions, headers::ATTEMPT};
 
@@ -23,12 +23,16 @@ pub struct CallTarget {
     pub revision: Revision,
     /// What a node may do that has not prepared the version yet. By default the call waits there.
     pub fallback: Fallback,
+    /// The worker on whose share of the function's `concurrency` the call runs, if that is another one. Set by the
+    /// router.
+    pub lender: Option<NodeId>,
 }
 
 impl CallTarget {
     /// A version that calls wait for where it is not ready.
     pub const fn new(function: FunctionName, version: VersionNumber, revision: Revision) -> Self {
-        Self { function, version, revision, fallback: Fallback { earlier_version: false, other_node: false } }
+        let fallback = Fallback { earlier_version: false, other_node: false };
+        Self { function, version, revision, fallback, lender: None }
     }
 }
 

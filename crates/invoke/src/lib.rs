@@ -18,6 +18,7 @@ pub mod headers; // which headers pass between clients and functions
 mod invocation;
 mod parent_call; // what a call passes on to the work that it starts
 mod path;
+mod permit_loan; // a call runs on the share of another worker
 mod reply;
 mod sharing;
 mod timing;
@@ -36,6 +37,7 @@ pub use self::{
     invocation::{CallTarget, Fallback, Invocation, UPGRADE},
     parent_call::{CallStart, ParentCall},
     path::FunctionPath,
+    permit_loan::{LendPermit, LentPermit, PermitRequest},
     reply::{EarlierVersion, LoadReport, Reply},
     sharing::{
         CacheOptions, CoalesceOptions, Compression, CompressionLevel, ContentCoding, SharingKey, SharingOptions,

@@ -16,7 +16,10 @@ use onrush_invoke::{LoadSource, SharingScope};
 use onrush_kv_raft::StoredGroups;
 use onrush_pictures::{PictureHost, PictureService};
 use onrush_process::confine::{Confinement, Isolation};
-use onrush_proto::{artifacts::ArtifactClient, worker::RemoteNode};
+use onrush_proto::{
+    artifacts::ArtifactClient,
+    worker::{RemoteLenders, RemoteNode},
+};
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
 use onrush_runtime::Runtime;
 use onrush_seams::OsEntropy;
@@ -270,6 +273,7 @@ fn build_worker(
         vault: base.vault(),
         catalog: context.catalog.clone(),
         view: context.view.clone(),
+        lenders: Arc::new(RemoteLenders(context.connect_workers())),
         clock: Arc::clone(&context.clock),
     };
     Worker::new(base.settings.tune.worker.clone(), parts)
@@ -300,7 +304,7 @@ fn build_router(
     worker: &Arc<Worker>,
     picture_host: &Arc<PictureHost>,
 ) -> Arc<Router> {
-    let peers = context.connect_peers();
+    let peers = context.connect_workers();
     let local = || LocalWorker { invoke: picture_host.clone(), load: load_source(worker) };
     let remote = move |node| {
         let node = Arc::new(RemoteNode::new(node, peers.clone()));

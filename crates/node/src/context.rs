@@ -45,6 +45,11 @@ impl NodeContext {
         PeerChannels::new(self.cluster, Arc::clone(&self.network), self.address_book.clone())
     }
 
+    /// The same for the calls of functions.
+    pub(crate) fn connect_workers(&self) -> PeerChannels {
+        PeerChannels::for_calls(self.cluster, Arc::clone(&self.network), self.address_book.clone())
+    }
+
     pub(crate) fn build_cluster_control(
         &self,
         local: &Arc<LocalControl>,

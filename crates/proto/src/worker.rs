@@ -6,6 +6,7 @@ mod bodies; // bodies as streams of messages
 #[cfg(any(test, feature = "test-util"))]
 pub mod fuzzing;
 mod multiplex; // small calls on a shared stream
+mod permits; // loans between workers
 mod remote; // the client
 mod serve; // the server
 mod sharing; // options of `cache` and `coalesce`
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 pub use self::{
     multiplex::{MULTIPLEX_PATH, StreamPolicy},
+    permits::{PermitsService, RemoteLenders},
     remote::RemoteNode,
     serve::WorkerService,
 };

@@ -3,8 +3,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use onrush_catalog::{Catalog, serves, share_of_cap};
-use onrush_types::{ClusterView, FunctionName, NodeId, NodeInfo, Revision};
+use onrush_catalog::{Catalog, cap_holders, serves};
+use onrush_invoke::CallTarget;
+use onrush_types::{ClusterView, Feature, NodeId, NodeInfo, Revision};
 use tokio::sync::watch;
 
 use crate::{node_handle::NodeHandle, policy::CapacitySampler};
@@ -79,11 +80,44 @@ impl Endpoints {
         self.sampler.sample(random)
     }
 
-    /// Whether the node may run calls of a function whose concurrency in the whole cluster is limited to `cap`. If the
-    /// cap is at least the number of nodes, all may.
-    pub(crate) fn has_share(&self, index: usize, function: &FunctionName, cap: u32) -> bool {
-        let all_have_one = usize::try_from(cap).is_ok_and(|cap| cap >= self.ids.len());
-        all_have_one || self.ids.get(index).is_some_and(|id| share_of_cap(cap, function, &self.ids, *id) > 0)
+    /// The function's concurrency in the whole cluster, if it is limited.
+    pub(crate) fn cap_of(&self, target: &CallTarget) -> Option<u32> {
+        let function = self.catalog.functions.get(&target.function)?;
+        function.cap_of(function.versions.get(&target.version))
+    }
+
+    /// The nodes that have a share of this cap.
+    pub(crate) fn holders_of(&self, target: &CallTarget, cap: Option<u32>) -> CapHolders {
+        let low_cap = cap.filter(|cap| (*cap as usize) < self.ids.len());
+        low_cap.map_or(CapHolders::All, |cap| CapHolders::Only(cap_holders(cap, &target.function, &self.ids)))
+    }
+
+    /// The node whose share has a permit of this cap that is drawn at random.
+    pub(crate) fn draw_holder(&self, target: &CallTarget, cap: u32, random: u64) -> Option<NodeId> {
+        let permit = usize::try_from(random.checked_rem(cap.into())?).ok()?;
+        let holders = cap_holders(cap, &target.function, &self.ids);
+        Some(holders[permit.checked_rem(holders.len())?])
+    }
+
+    /// Whether a node can run a call on the share of another.
+    pub(crate) fn has_loans(&self) -> bool {
+        self.catalog.level().supports(Feature::PermitLoans)
+    }
+}
+
+/// The nodes that have a share of a function's concurrency.
+pub(crate) enum CapHolders {
+    /// The function has no cap, or one of at least the number of nodes.
+    All,
+    Only(Vec<NodeId>),
+}
+
+impl CapHolders {
+    pub(crate) fn contains(&self, node: NodeId) -> bool {
+        match self {
+            Self::All => true,
+            Self::Only(holders) => holders.contains(&node),
+        }
     }
 }
 

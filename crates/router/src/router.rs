@@ -31,6 +31,7 @@ mod call_outcome; // which outcomes count as failures of a worker
 mod choose_node; // candidates and the policy's choice
 mod key_owner; // calls that share replies with the whole cluster
 mod lagging_workers; // workers that have missed a version or its secrets
+mod lenders; // on whose share of a function's concurrency a call runs
 mod probes; // asks other nodes for their load
 mod readmission; // ejected nodes that have recovered
 mod retry; // what becomes of a call after a failed attempt
@@ -208,6 +209,7 @@ impl Router {
             let may_refuse_unready = history.allows_unready_node(node_count) && kept.survives_refusal(is_local);
             let mut sent_target = target.clone();
             sent_target.fallback.other_node = may_refuse_unready;
+            sent_target.lender = self.choose_lender(&target, function, node.id);
             let call = Invocation {
                 id,
                 target: sent_target,

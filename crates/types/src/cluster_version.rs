@@ -46,6 +46,8 @@ pub enum Feature {
     WithheldFiles,
     /// The catalog remembers what a client has sent with each request id, and refuses an outdated deploy.
     RequestReceipts,
+    /// A worker lends permits of its share of a function's `concurrency` to other workers.
+    PermitLoans,
 }
 
 impl Feature {
@@ -55,7 +57,7 @@ impl Feature {
             Self::ReadOnlyImages | Self::NoOlderInterpreters => 11,
             Self::StorageRole => 9,
             Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
-            Self::RequestReceipts => 11,
+            Self::RequestReceipts | Self::PermitLoans => 11,
         })
     }
 }

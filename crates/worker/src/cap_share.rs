@@ -9,8 +9,8 @@ use std::{
 };
 
 use onrush_catalog::{Catalog, serving, share_of_cap};
-use onrush_types::{ClusterView, NodeId};
-use parking_lot::RwLock;
+use onrush_types::{ClusterView, FunctionName, NodeId};
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::time::Instant;
 
 use crate::version_cache::CachedVersion;
@@ -37,6 +37,13 @@ struct NodeSet {
 impl NodeSet {
     fn next_generation(&mut self) {
         self.generation = self.generation.wrapping_add(1).max(1);
+    }
+
+    fn share_of(&self, cap: u32, function: &FunctionName, me: NodeId) -> u32 {
+        // A draining node does not count as serving, but calls that still reach it have the same share as before; and
+        // if gossip shows no node, this one is alone.
+        let with_me: Vec<_> = self.nodes.iter().copied().filter(|node| *node != me).chain([me]).collect();
+        share_of_cap(cap, function, &with_me, me)
     }
 }
 
@@ -69,24 +76,21 @@ impl ServingNodes {
     /// How many calls of this version's function may run on this node; `usize::MAX` without a cap.
     pub(crate) fn share_of(&self, version: &CachedVersion) -> usize {
         // The cap is read under the lock: a share of an old cap is then cached for the generation before the change.
-        let current = self.current.read();
-        if current.is_isolated && Instant::now() < self.discovery_ends_at {
-            return 0;
-        }
+        let Some(current) = self.known_nodes() else { return 0 };
         let share = version.cap_share.get_or_compute(current.generation, || {
-            let Some(cap) = version.concurrency_cap() else { return u32::MAX };
             let function = &version.definition.function;
-            if current.nodes.contains(&self.me) {
-                return share_of_cap(cap, function, &current.nodes, self.me);
-            }
-            // A draining node does not count as serving, but calls that still reach it have the same share as before;
-            // and if gossip shows no node, this one is alone.
-            let mut with_me = current.nodes.to_vec();
-            with_me.push(self.me);
-            with_me.sort_unstable();
-            share_of_cap(cap, function, &with_me, self.me)
+            version.concurrency_cap().map_or(u32::MAX, |cap| current.share_of(cap, function, self.me))
         });
         usize::try_from(share).unwrap_or(usize::MAX)
+    }
+
+    /// This node's share of a cap that its catalog may not know.
+    pub(crate) fn share_of_cap(&self, cap: u32, function: &FunctionName) -> usize {
+        self.known_nodes().map_or(0, |current| current.share_of(cap, function, self.me) as usize)
+    }
+
+    fn known_nodes(&self) -> Option<RwLockReadGuard<'_, NodeSet>> {
+        Some(self.current.read()).filter(|current| !current.is_isolated || Instant::now() >= self.discovery_ends_at)
     }
 
     #[cfg(test)]

@@ -25,6 +25,8 @@ pub(crate) struct FunctionState {
     pub(crate) running: Arc<RunningCalls>,
     /// The asynchronous calls of the function; set by the first one.
     background: OnceLock<Arc<Self>>,
+    /// The calls that run on the shares of other workers; set by the first one.
+    borrowing: OnceLock<Arc<Self>>,
     /// This node's share of the function's concurrency cap, as of the newest call.
     concurrency_cap: AtomicUsize,
     pub(crate) adaptive_limit: AdaptiveLimit,
@@ -56,6 +58,8 @@ const COUNT_RANGE: u64 = 1 << 20;
 
 /// Set in the ids of functions and namespaces that stand for asynchronous calls.
 const BACKGROUND_BIT: u64 = 1;
+/// Set in the ids of functions that stand for calls with a borrowed permit.
+const BORROWING_BIT: u64 = 2;
 
 impl NamespaceState {
     const fn new(id: u64, calls: Arc<AtomicU64>) -> Self {
@@ -136,6 +140,7 @@ impl FunctionState {
             namespace,
             running,
             background: OnceLock::new(),
+            borrowing: OnceLock::new(),
             concurrency_cap: AtomicUsize::new(usize::MAX),
             adaptive_limit: AdaptiveLimit::default(),
             unsampled_compute: AtomicU64::new(0),
@@ -156,9 +161,15 @@ impl FunctionState {
         })
     }
 
-    /// This kind of calls, and the asynchronous ones if there were any.
+    /// The calls of this function that have a borrowed permit, and so do not count against this node's share.
+    pub(crate) fn borrowing(&self) -> &Arc<Self> {
+        self.borrowing.get_or_init(|| Self::new(self.id | BORROWING_BIT, Arc::clone(&self.namespace), Arc::default()))
+    }
+
+    /// This kind of calls, and the other kinds of which there were any.
     pub(crate) fn kinds(&self) -> impl Iterator<Item = &Self> {
-        std::iter::once(self).chain(self.background.get().map(Arc::as_ref))
+        let synchronous = std::iter::once(self).chain(self.borrowing.get().map(Arc::as_ref));
+        synchronous.flat_map(|kind| std::iter::once(kind).chain(kind.background.get().map(Arc::as_ref)))
     }
 
     /// The id of the function's other kind of calls.
@@ -248,7 +259,7 @@ impl FunctionTable {
     }
 
     fn next_id(&mut self) -> u64 {
-        self.last_id += 2 * BACKGROUND_BIT;
+        self.last_id += 2 * BORROWING_BIT;
         self.last_id
     }
 }

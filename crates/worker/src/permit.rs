@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use onrush_invoke::{InvokeError, to_micros_u32};
+use onrush_invoke::{InvokeError, LentPermit, to_micros_u32};
 use onrush_runtime::{CallPriority, Permit};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
@@ -40,6 +40,8 @@ pub(crate) struct CallPermit {
     nested_permit: Option<OwnedSemaphorePermit>,
     /// Set for a call whose request is streamed.
     upload: Option<UploadGuard>,
+    /// Set for a call that runs on another worker's share.
+    loan: Option<LentPermit>,
 }
 
 enum PermitState {
@@ -96,6 +98,7 @@ impl CallPermit {
             is_listed: false,
             nested_permit: None,
             upload: None,
+            loan: None,
         }
     }
 
@@ -108,6 +111,12 @@ impl CallPermit {
     /// Tells the call's upload when the call ends.
     pub(crate) fn with_upload(mut self, upload: UploadGuard) -> Self {
         self.upload = Some(upload);
+        self
+    }
+
+    /// Holds another worker's permit for as long as the call runs.
+    pub(crate) fn with_loan(mut self, loan: Option<LentPermit>) -> Self {
+        self.loan = loan;
         self
     }
 

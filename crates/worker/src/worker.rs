@@ -9,8 +9,8 @@ use futures::FutureExt as _;
 use http::{Method, Response};
 use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery};
 use onrush_invoke::{
-    Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, Reached, Reply,
-    UPGRADE, WorkerTiming, box_future, to_micros_u32,
+    Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LendPermit, LoadReport, Reached,
+    Reply, UPGRADE, WorkerTiming, box_future, to_micros_u32,
 };
 use onrush_runtime::{CallLife, Prepared, Runtime};
 use onrush_seams::WallClock;
@@ -39,6 +39,7 @@ use crate::{
 };
 
 mod background;
+mod loans; // permits that are borrowed from other workers, or lent to them
 
 pub use self::background::RunError;
 
@@ -58,6 +59,8 @@ pub struct WorkerParts {
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// The cluster view: the concurrency caps of functions are divided over the nodes that serve calls.
     pub view: watch::Receiver<Arc<ClusterView>>,
+    /// The other workers, whose shares of these caps a call may borrow.
+    pub lenders: Arc<dyn LendPermit>,
     /// Dates log lines.
     pub clock: Arc<dyn WallClock>,
     /// Where log lines are stored; with none, they are only in memory.
@@ -75,6 +78,7 @@ pub struct Worker {
     catalog: watch::Receiver<Arc<Catalog>>,
     view: watch::Receiver<Arc<ClusterView>>,
     serving_nodes: ServingNodes,
+    lenders: Arc<dyn LendPermit>,
     admission: Arc<AdmissionController>,
     load_meter: LoadMeter,
     open_streams: OpenStreams,
@@ -106,6 +110,7 @@ impl Worker {
             catalog: parts.catalog,
             view: parts.view,
             serving_nodes: ServingNodes::new(parts.me),
+            lenders: parts.lenders,
             admission: AdmissionController::new(&config, Arc::clone(&metrics)),
             load_meter: LoadMeter::new(AdmissionLimits::new(&config)),
             open_streams: OpenStreams::new(AdmissionLimits::new(&config)),
@@ -244,11 +249,12 @@ impl Worker {
         let depth = nested_depth(&call);
         let known = self.find_version(&call.target);
         let ready = known.as_ref().and_then(|version| Some((version, version.prepared()?)));
-        // Borrowed where possible, because all cores share the reference count.
+        // References where possible, because all cores share the reference count.
         let selected;
-        let (version, prepared, permit, earlier_version) = match ready {
+        let mut has_loan = false;
+        let (version, prepared, permit, earlier_version) = match ready.filter(|_| call.target.lender.is_none()) {
             Some((version, prepared)) => {
-                let request = self.admission_request(&call, version, prepared, buffered_bytes);
+                let request = self.admission_request(&call, version, prepared, has_loan);
                 let permit = match depth.filter(|_| self.admission.lacks_permit(&request)) {
                     Some(depth) => {
                         let reservation = self.admission.reserve(&call.target.function, request.body_bytes)?;
@@ -259,16 +265,21 @@ impl Worker {
                 (version, prepared, permit, None)
             }
             None => {
-                // Reserved first, so that calls which wait for the catalog or for a version are bounded as well.
+                // Reserved first, so that calls which wait for the catalog, a version or a loan are bounded as well.
                 let reservation = self.admission.reserve(&call.target.function, buffered_bytes.unwrap_or(0))?;
-                // Both waits are boxed, because they would enlarge the future of all calls.
+                // The waits are boxed, because they would enlarge the future of all calls.
                 let requested = match known {
                     Some(version) => version,
                     None => Box::pin(self.await_version(&call.target)).await?,
                 };
                 let ReadyVersion { version, prepared } =
                     Box::pin(self.versions.select_ready(&requested, call.target.fallback)).await?;
-                let request = self.admission_request(&call, &version, &prepared, buffered_bytes);
+                let loan = match Self::permit_request(&call, &version) {
+                    Some(request) => Box::pin(self.borrow_permit(request)).await?,
+                    None => None,
+                };
+                has_loan = loan.is_some();
+                let request = self.admission_request(&call, &version, &prepared, has_loan);
                 let permit = match depth.filter(|_| self.admission.lacks_permit(&request)) {
                     Some(depth) => {
                         Box::pin(self.admit_nested(&call.target.function, &request, depth, reservation)).await?
@@ -278,10 +289,18 @@ impl Worker {
                 let number = version.definition.number;
                 let is_earlier = number != requested.definition.number;
                 selected = ReadyVersion { version, prepared };
-                (&selected.version, &selected.prepared, permit, is_earlier.then_some(EarlierVersion(number)))
+                (
+                    &selected.version,
+                    &selected.prepared,
+                    permit.with_loan(loan),
+                    is_earlier.then_some(EarlierVersion(number)),
+                )
             }
         };
-        let max_calls = || self.concurrency_cap(version, prepared.max_capacity());
+        let max_calls = || match version.concurrency_cap().filter(|_| has_loan) {
+            Some(cap) => prepared.max_capacity().min(cap as usize),
+            None => self.concurrency_cap(version, prepared.max_capacity()),
+        };
         let streams = self.open_streams.check_request(&call, permit.function(), max_calls)?;
         progress.set_admitted(permit.ticket());
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
@@ -309,19 +328,25 @@ impl Worker {
             .await
     }
 
-    /// `buffered_bytes` is the size of the body, `None` if it is streamed.
+    /// With `has_loan`, the call counts against the share of its lender instead of this node's.
     fn admission_request<'a>(
         &self,
         call: &Invocation,
         version: &'a CachedVersion,
         prepared: &Arc<dyn Prepared>,
-        buffered_bytes: Option<usize>,
+        has_loan: bool,
     ) -> AdmissionRequest<'a> {
+        let buffered_bytes = call.request.body().whole_len();
         let limits = &version.definition.spec.limits;
         let function = version.function_state.get_or_init(|| self.admission.function(&call.target.function));
+        let (function, concurrency_cap) = if has_loan {
+            (function.borrowing(), prepared.capacity())
+        } else {
+            (function, self.concurrency_cap(version, prepared.capacity()))
+        };
         AdmissionRequest {
             function: if call.is_background() { function.background() } else { function },
-            concurrency_cap: self.concurrency_cap(version, prepared.capacity()),
+            concurrency_cap,
             body_bytes: buffered_bytes.unwrap_or(0),
             has_body: buffered_bytes != Some(0),
             deadline: call.deadline.instant(),

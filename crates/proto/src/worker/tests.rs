@@ -91,6 +91,7 @@ fn call(body: Body) -> Invocation {
             version: VersionNumber(3),
             revision: Revision(41),
             fallback: Fallback { earlier_version: true, other_node: true },
+            lender: Some(NodeId(5)),
         },
         deadline: Deadline::after(Duration::from_secs(20)),
         attempt: 2,

@@ -8,7 +8,7 @@ use onrush_invoke::{
     Body, BodyError, CallTarget, Deadline, EarlierVersion, EventCall, Fallback, Invocation, InvokeError, LoadReport,
     Reached, SharingOptions, WorkerTiming,
 };
-use onrush_types::{Code, FunctionName, InvocationId, Origin, Revision, VersionNumber, to_millis};
+use onrush_types::{Code, FunctionName, InvocationId, NodeId, Origin, Revision, VersionNumber, to_millis};
 
 use super::{
     HEADER_BYTES_LIMIT, HEADER_COUNT_LIMIT,
@@ -104,6 +104,7 @@ pub(super) fn encode_call(call: &CallMeta, parts: &request::Parts) -> Result<pb:
         event: call.event.as_deref().map(|event| pb::EventCall { arn: event.arn.clone() }),
         earlier_version: call.target.fallback.earlier_version,
         other_node: call.target.fallback.other_node,
+        lender: call.target.lender.map_or(0, |node| node.0),
     })
 }
 
@@ -153,6 +154,7 @@ pub(super) fn decode_call(head: Option<pb::CallHead>, body: Body) -> Result<Invo
             version: VersionNumber(head.version),
             revision: Revision(head.revision),
             fallback,
+            lender: (head.lender != 0).then_some(NodeId(head.lender)),
         },
         deadline: Deadline::after(Duration::from_micros(head.remaining_us)),
         attempt: u8::try_from(head.attempt).unwrap_or(u8::MAX),

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Router;
 use crate::{
-    endpoints::Endpoints,
+    endpoints::{CapHolders, Endpoints},
     node_handle::{NodeHandle, to_reported_load},
     policy::{self, AvoidedNode, CallContext, Candidate, Candidates, NodeChoice, SampledNodes},
 };
@@ -20,14 +20,13 @@ const MAX_LOCAL_LOAD_AGE: f64 = 1_000.0;
 struct CallCandidates<'a> {
     router: &'a Router,
     endpoints: &'a Endpoints,
-    target: &'a CallTarget,
     /// The hash of the target.
     function: u64,
     tried: &'a [NodeId],
     /// The nodes on which the version fails, or that have missed it or its secrets.
     avoided: Vec<AvoidedNode>,
-    /// The concurrency cap of the function, if it is so low that not every node has a share.
-    low_cap: Option<u32>,
+    /// The nodes with a share of the function's concurrency, or all if the call has to borrow a permit anyway.
+    holders: CapHolders,
     /// Set if the function runs as processes, so its calls should go where some are warm.
     calls_per_process: Option<u32>,
     now: u64,
@@ -37,9 +36,11 @@ impl CallCandidates<'_> {
     /// Whether the call could go to this node if the version did not fail there.
     fn is_usable(&self, index: usize) -> bool {
         let node = &self.endpoints.list[index].node;
-        !self.tried.contains(&node.id)
-            && !node.is_ejected()
-            && self.low_cap.is_none_or(|cap| self.endpoints.has_share(index, &self.target.function, cap))
+        !self.tried.contains(&node.id) && !node.is_ejected() && self.holders.contains(node.id)
+    }
+
+    fn allows_node(&self, node: NodeId) -> bool {
+        self.endpoints.index_of(node).is_some_and(|index| self.is_allowed(index))
     }
 
     /// The chosen node, or an avoided one if the chosen node is very busy.
@@ -172,7 +173,7 @@ impl Router {
     fn candidates<'a>(
         &'a self,
         endpoints: &'a Endpoints,
-        target: &'a CallTarget,
+        target: &CallTarget,
         tried: &'a [NodeId],
     ) -> CallCandidates<'a> {
         let function = endpoints.catalog.functions.get(&target.function);
@@ -180,26 +181,30 @@ impl Router {
         let cap = function.and_then(|function| function.cap_of(version));
         let hash = hash_target(target);
         let now = self.micros_since_start(Instant::now());
-        CallCandidates {
+        let mut candidates = CallCandidates {
             router: self,
             endpoints,
-            target,
             function: hash,
             tried,
             avoided: self.find_avoided(endpoints, target, hash, now),
-            low_cap: cap.filter(|cap| usize::try_from(*cap).is_ok_and(|cap| cap < endpoints.list.len())),
+            holders: endpoints.holders_of(target, cap),
             calls_per_process: version
                 .filter(|version| version.spec.has_processes())
                 .map(|version| calls_per_process(&version.spec)),
             now,
+        };
+        if let CapHolders::Only(holders) = &candidates.holders
+            && endpoints.has_loans()
+            && !holders.iter().any(|holder| candidates.allows_node(*holder))
+        {
+            candidates.holders = CapHolders::All;
         }
+        candidates
     }
 
-    /// Whether the node serves calls of the version, and has a share of the function's concurrency cap.
-    pub(super) fn has_share(&self, target: &CallTarget, node: NodeId) -> bool {
-        let endpoints = self.endpoints();
-        let candidates = self.candidates(&endpoints, target, &[]);
-        endpoints.index_of(node).is_some_and(|index| candidates.is_allowed(index))
+    /// Whether the policy may choose this node for a call that goes to none of `tried`. A last resort is not allowed.
+    pub(super) fn is_allowed(&self, target: &CallTarget, node: NodeId, tried: &[NodeId]) -> bool {
+        self.candidates(&self.endpoints(), target, tried).allows_node(node)
     }
 
     /// Microseconds since this router was created.
@@ -208,7 +213,7 @@ impl Router {
     }
 
     fn last_resort(&self, mut candidates: CallCandidates<'_>) -> Option<Arc<NodeHandle>> {
-        let CallCandidates { endpoints, tried, function, low_cap, now, .. } = candidates;
+        let CallCandidates { endpoints, tried, function, now, .. } = candidates;
         candidates.avoided.clear();
         let call = CallContext { function, now, may_probe: false };
         let choice = policy::choose_node(&candidates, &self.model, &self.params, call, &mut || self.entropy.next_u64());
@@ -217,7 +222,7 @@ impl Router {
         }
 
         // Without a share of the cap, this node would refuse the call, and its reason would replace the true one.
-        if low_cap.is_some() && !tried.is_empty() {
+        if matches!(candidates.holders, CapHolders::Only(_)) && !tried.is_empty() {
             return None;
         }
         if let Some(local) = self.local.as_ref().filter(|local| !tried.contains(&local.node.id)) {

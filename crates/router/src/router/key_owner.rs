@@ -30,19 +30,17 @@ impl Router {
     /// same next one.
     fn key_owner(&self, sharing: &SharingOptions, target: &CallTarget, tried: &[NodeId]) -> Option<Arc<NodeHandle>> {
         let endpoints = self.endpoints();
-        let function = endpoints.catalog.functions.get(&target.function);
-        let cap = function.and_then(|function| function.cap_of(function.versions.get(&target.version)));
+        let holders = endpoints.holders_of(target, endpoints.cap_of(target));
         let now = self.micros_since_start(Instant::now());
         let avoided = self.find_avoided(&endpoints, target, hash_target(target), now);
-        let is_allowed = |index: usize, node: &NodeHandle| {
+        let is_allowed = |node: &NodeHandle| {
             !tried.contains(&node.id)
                 && !node.is_ejected()
                 && avoided.iter().all(|avoided| avoided.worker != node.id.0)
-                && cap.is_none_or(|cap| endpoints.has_share(index, &target.function, cap))
+                && holders.contains(node.id)
         };
-        let nodes = endpoints.list.iter().map(|endpoint| &endpoint.node);
-        let allowed = nodes.clone().enumerate().filter(|(index, node)| is_allowed(*index, node));
-        let owner = owner_of(&sharing.key.0, allowed.map(|(_, node)| node.id))?;
-        nodes.clone().find(|node| node.id == owner).cloned()
+        let mut nodes = endpoints.list.iter().map(|endpoint| &endpoint.node);
+        let owner = owner_of(&sharing.key.0, nodes.clone().filter(|node| is_allowed(node)).map(|node| node.id))?;
+        nodes.find(|node| node.id == owner).cloned()
     }
 }

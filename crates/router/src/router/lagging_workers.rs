@@ -69,12 +69,11 @@ impl Router {
             return None;
         }
 
-        let function = endpoints.catalog.functions.get(&target.function)?;
-        let cap = function.cap_of(function.versions.get(&target.version));
+        let holders = endpoints.holders_of(target, endpoints.cap_of(target));
         let failing = self.versions.avoided(hash_target(target), self.micros_since_start(Instant::now()));
         let usable = outdated.iter().filter(|outdated| !outdated.cannot_run).filter_map(|outdated| {
             let index = endpoints.index_of(NodeId(outdated.worker))?;
-            let has_share = cap.is_none_or(|cap| endpoints.has_share(index, &target.function, cap));
+            let has_share = holders.contains(NodeId(outdated.worker));
             let is_failing = failing.iter().any(|failing| failing.worker == outdated.worker);
             Some(&endpoints.list[index].node).filter(|node| has_share && !is_failing && !node.is_ejected())
         });

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_invoke::{CallTarget, Deadline, InvokeError, Reached, SharingOptions};
-use onrush_types::NodeId;
+use onrush_types::{Code, NodeId};
 use tokio::time::Instant;
 
 use super::Router;
@@ -70,7 +70,7 @@ impl Router {
         for recent in (1..=history.failed_before.len()).rev() {
             let skipped = [&history.tried[..], &history.failed_before[..recent]].concat();
             let node = self.choose_node_for(sharing, target, &skipped).await;
-            if let Some(node) = node.filter(|node| self.has_share(target, node.id)) {
+            if let Some(node) = node.filter(|node| self.is_allowed(target, node.id, &skipped)) {
                 return Some(node);
             }
         }
@@ -90,6 +90,8 @@ impl Router {
         // Looked for first: without another node, the call takes nothing from the retry budget.
         let next = self.choose_next_node(sharing, target, history).await;
         let next = next.filter(|next| !self.lacks_version(target, next.id));
+        // A loan would come from the queue that has just refused the call.
+        let next = next.filter(|next| error.code != Code::Overloaded || self.has_share(target, next.id));
         let decision = match &next {
             None => RetryDecision::GiveUp,
             Some(next) if error.is_start_failure() => {
@@ -116,7 +118,7 @@ impl Router {
     ) -> Arc<NodeHandle> {
         self.metrics.not_ready.increment(1);
         let next = self.choose_next_node(sharing, target, history).await;
-        match next.filter(|next| self.has_share(target, next.id)) {
+        match next.filter(|next| self.is_allowed(target, next.id, &[])) {
             Some(next) => {
                 history.not_ready += 1;
                 next
@@ -139,7 +141,7 @@ impl Router {
     ) -> RetryDecision {
         history.failed_starts += 1;
         let may_go_on = history.failed_starts < MAX_FAILED_STARTS && time_left >= self.config.min_remaining;
-        if !may_go_on || !self.has_share(target, next) {
+        if !may_go_on || !self.is_allowed(target, next, &[]) {
             return RetryDecision::GiveUp;
         }
         self.metrics.cannot_start.increment(1);

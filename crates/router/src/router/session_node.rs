@@ -64,13 +64,12 @@ impl Router {
         let affinity = version.spec.process.affinity.as_ref()?;
         let route = SessionAffinity { affinity, function: &target.function }.route(headers)?;
 
-        let cap = function.cap_of(Some(version));
+        let holders = endpoints.holders_of(target, function.cap_of(Some(version)));
         // A new version or secret ends the sessions on all other workers too.
         let outdated = endpoints.find_outdated(target);
-        let mut nodes = endpoints.list.iter().enumerate().filter_map(|(index, endpoint)| {
-            let has_share = cap.is_none_or(|cap| endpoints.has_share(index, &target.function, cap));
-            let is_current = outdated.iter().all(|outdated| outdated.worker != endpoint.node.id.0);
-            (has_share && is_current).then_some(&endpoint.node)
+        let mut nodes = endpoints.list.iter().map(|endpoint| &endpoint.node).filter(|node| {
+            let is_current = outdated.iter().all(|outdated| outdated.worker != node.id.0);
+            is_current && (holders.contains(node.id) || endpoints.has_loans())
         });
         match route {
             SessionRoute::Process(route) => nodes.find(|node| node.id == route.node).cloned(),
@@ -78,7 +77,7 @@ impl Router {
                 let mut unable = self.versions.avoided(hash_target(target), self.micros_since_start(Instant::now()));
                 unable.retain(|avoided| avoided.cannot_run);
                 let working = nodes.filter(|node| unable.iter().all(|unable| unable.worker != node.id.0));
-                working.max_by_key(|node| mix_bits(key ^ mix_bits(node.id.0))).cloned()
+                working.max_by_key(|node| (holders.contains(node.id), mix_bits(key ^ mix_bits(node.id.0)))).cloned()
             }
         }
     }

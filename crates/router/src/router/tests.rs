@@ -20,6 +20,7 @@ use super::*;
 mod broken_nodes;
 mod failing_workers;
 mod lagging_workers;
+mod lenders;
 
 /// What a node does with calls.
 #[derive(Clone)]
@@ -38,6 +39,8 @@ struct TestNode {
     gate: Semaphore,
     /// The id and attempt of each call.
     calls: Mutex<Vec<(InvocationId, u8)>>,
+    /// The lender of each call.
+    lenders: Mutex<Vec<Option<NodeId>>>,
     running: AtomicU32,
     /// Whether the bodies of its replies never end.
     is_endless: AtomicBool,
@@ -52,6 +55,7 @@ impl TestNode {
             behavior: Mutex::new(Behavior::Echo),
             gate: Semaphore::new(1_000),
             calls: Mutex::default(),
+            lenders: Mutex::default(),
             running: AtomicU32::new(0),
             is_endless: AtomicBool::new(false),
             probes: AtomicU32::new(0),
@@ -83,6 +87,7 @@ impl TestNode {
 impl Invoke for TestNode {
     async fn invoke(&self, call: Invocation) -> Result<Reply, InvokeError> {
         self.calls.lock().push((call.id, call.attempt));
+        self.lenders.lock().push(call.target.lender);
         self.running.fetch_add(1, Ordering::SeqCst);
         let _gate = self.gate.acquire().await.unwrap();
         let service_time = self.service_time_ms.load(Ordering::SeqCst);

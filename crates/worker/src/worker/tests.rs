@@ -24,6 +24,7 @@ mod busy_node;
 mod cap_share;
 mod demand;
 mod deploys;
+mod loans;
 mod prefetch;
 mod streams;
 
@@ -67,6 +68,7 @@ struct TestNode {
     artifacts: Arc<TestArtifacts>,
     runtime: Arc<FakeRuntime>,
     view: watch::Sender<Arc<ClusterView>>,
+    lender: Arc<loans::TestLender>,
 }
 
 fn test_node(config: Config) -> TestNode {
@@ -74,6 +76,10 @@ fn test_node(config: Config) -> TestNode {
 }
 
 fn test_node_with(config: Config, other_runtime: Option<Arc<dyn Runtime>>) -> TestNode {
+    numbered_node(NodeId(1), config, other_runtime)
+}
+
+fn numbered_node(me: NodeId, config: Config, other_runtime: Option<Arc<dyn Runtime>>) -> TestNode {
     let store = FakeStore::new();
     let runtime = FakeRuntime::new();
     let artifacts = Arc::new(TestArtifacts {
@@ -81,11 +87,13 @@ fn test_node_with(config: Config, other_runtime: Option<Arc<dyn Runtime>>) -> Te
         opened: AtomicUsize::new(0),
         are_missing: AtomicBool::new(false),
     });
-    let view = watch::Sender::new(Arc::new(ClusterView::empty(NodeId(1))));
+    let view = watch::Sender::new(Arc::new(ClusterView::empty(me)));
+    let lender = Arc::new(loans::TestLender::default());
     let parts = WorkerParts {
+        lenders: lender.clone(),
         log_directory: None,
         node_name: "node-1".into(),
-        me: NodeId(1),
+        me,
         runtimes: other_runtime.into_iter().chain([Arc::clone(&runtime) as Arc<dyn Runtime>]).collect(),
         artifacts: Arc::clone(&artifacts) as Arc<dyn ArtifactStore>,
         vault: Vault::insecure(),
@@ -93,7 +101,34 @@ fn test_node_with(config: Config, other_runtime: Option<Arc<dyn Runtime>>) -> Te
         view: view.subscribe(),
         clock: Arc::new(SystemClock),
     };
-    TestNode { worker: Worker::new(config, parts), store, artifacts, runtime, view }
+    TestNode { worker: Worker::new(config, parts), store, artifacts, runtime, view, lender }
+}
+
+/// What node `me` sees of a cluster with these workers.
+fn view_of(me: u64, workers: &[u64]) -> Arc<ClusterView> {
+    let address = "127.0.0.1:1".parse().unwrap();
+    let info = |id| NodeInfo {
+        id: NodeId(id),
+        name: format!("n-{id}").parse().unwrap(),
+        addresses: NodeAddresses { gateway: address, api: address, peer: address },
+        roles: Roles::default(),
+        slots: 2,
+        speed: 100,
+        zone: None,
+        generation: 1,
+        draining: false,
+        ready: true,
+        alive: true,
+        disk_full: false,
+        disk_low: false,
+        disk_bytes: 0,
+        behind_at: None,
+        version: String::new(),
+        levels: onrush_types::ClusterVersionRange::SUPPORTED,
+        lacks: Vec::new(),
+    };
+    let nodes = workers.iter().map(|id| (NodeId(*id), Arc::new(info(*id)))).collect();
+    Arc::new(ClusterView { me: NodeId(me), nodes })
 }
 
 fn name(text: &str) -> FunctionName {
@@ -285,29 +320,7 @@ async fn a_functions_cap_is_divided_over_the_nodes_that_serve() {
         load.in_flight - load.queued
     };
     assert_eq!(max_running(4).await, 2, "one node has all of it");
-    let address = "127.0.0.1:1".parse().unwrap();
-    let info = |id| NodeInfo {
-        id: NodeId(id),
-        name: format!("n-{id}").parse().unwrap(),
-        addresses: NodeAddresses { gateway: address, api: address, peer: address },
-        roles: Roles::default(),
-        slots: 2,
-        speed: 100,
-        zone: None,
-        generation: 1,
-        draining: false,
-        ready: true,
-        alive: true,
-        disk_full: false,
-        disk_low: false,
-        disk_bytes: 0,
-        behind_at: None,
-        version: String::new(),
-        levels: onrush_types::ClusterVersionRange::SUPPORTED,
-        lacks: Vec::new(),
-    };
-    let nodes = [1, 2].map(|id| (NodeId(id), Arc::new(info(id)))).into();
-    node.view.send_replace(Arc::new(ClusterView { me: NodeId(1), nodes }));
+    node.view.send_replace(view_of(1, &[1, 2]));
     let both = [NodeId(1), NodeId(2)];
     until("the worker knows both nodes", || *node.worker.serving_nodes.nodes() == both).await;
     assert_eq!(max_running(4).await, 1, "each of two nodes has half");

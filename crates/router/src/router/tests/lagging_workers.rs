@@ -22,7 +22,7 @@ impl Cluster {
     }
 
     /// These workers miss all changes from now on.
-    fn leave_behind(&self, lagging: &[u64]) {
+    pub(super) fn leave_behind(&self, lagging: &[u64]) {
         let behind_at = Some(self.store.watch().borrow().revision);
         let mut view = ClusterView::clone(&self.view.borrow());
         for id in lagging {
@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// Sends 60 calls of the newest version concurrently. Returns how many succeeded.
-    async fn call_newest(&self) -> usize {
+    pub(super) async fn call_newest(&self) -> usize {
         let version = self.store.watch().borrow().functions[&target().function].latest.clone();
         self.nodes.iter().for_each(|node| node.service_time_ms.store(50, Ordering::SeqCst));
         let calls = (0..60).map(|_| {

@@ -1,0 +1,71 @@
+//! Loans of permits. The shares of a function's `concurrency` never move because a worker fails its calls or is behind:
+//! another worker runs the call, and the first one counts it. So the cap holds at every moment.
+
+use std::{future::poll_fn, time::Duration};
+
+use async_trait::async_trait;
+use onrush_invoke::{Invocation, InvokeError, LendPermit, LentPermit, PermitRequest, Reached};
+use onrush_runtime::Permit as _;
+use onrush_types::Code;
+
+use super::Worker;
+use crate::{admission::AdmissionRequest, refusal::deadline_error, version_cache::CachedVersion};
+
+impl Worker {
+    /// `None` if the call runs on this node's own share.
+    pub(super) fn permit_request(call: &Invocation, version: &CachedVersion) -> Option<PermitRequest> {
+        Some(PermitRequest {
+            lender: call.target.lender?,
+            function: call.target.function.clone(),
+            cap: version.concurrency_cap()?,
+            deadline: call.deadline,
+            is_background: call.is_background(),
+        })
+    }
+
+    /// Returns `None` if the lender gives no permit, and this node has a share to run the call on.
+    pub(super) async fn borrow_permit(&self, request: PermitRequest) -> Result<Option<LentPermit>, InvokeError> {
+        let mut view = self.view.clone();
+        let has_died = async { view.wait_for(|view| !view.is_alive(request.lender)).await.is_ok() };
+        let mut refusal = tokio::select! {
+            biased;
+            true = has_died => {
+                let why = "the node that had the function's concurrency has just failed; retry";
+                InvokeError::refused(Code::Unavailable, why).retry_after(Duration::from_secs(1))
+            }
+            loan = self.lenders.lend(request.clone()) => match loan {
+                Ok(permit) => return Ok(Some(permit)),
+                Err(refusal) => refusal,
+            },
+        };
+        self.refresh_nodes();
+        if self.serving_nodes.share_of_cap(request.cap, &request.function) > 0 {
+            return Ok(None);
+        }
+        // The gateway would take the lender's load for this node's.
+        refusal.load = None;
+        Err(refusal)
+    }
+}
+
+#[async_trait]
+impl LendPermit for Worker {
+    async fn lend(&self, request: PermitRequest) -> Result<LentPermit, InvokeError> {
+        let function = self.admission.function(&request.function);
+        let mut permit = self.admission.admit(&AdmissionRequest {
+            function: if request.is_background { function.background() } else { &function },
+            concurrency_cap: self.serving_nodes.share_of_cap(request.cap, &request.function),
+            body_bytes: 0,
+            has_body: false,
+            deadline: request.deadline.instant(),
+            timeout: Duration::ZERO,
+            // The borrower ends the call, possibly after the deadline.
+            is_streaming: true,
+            attempt: 1,
+        })?;
+        let turn = request.deadline.bound(poll_fn(|cx| permit.poll_compute(cx))).await;
+        turn.unwrap_or_else(|_| Err(deadline_error(Reached::NotSent)))?;
+        permit.pause();
+        Ok(Box::new(permit))
+    }
+}
