@@ -93,6 +93,9 @@ impl ServerUrl {
                 server.set_parameter(&name, &value)?;
             }
         }
+        if url.query_pairs().any(|(name, _)| name == "sslrootcert") {
+            server.tls = Some(TlsMode::Required);
+        }
         Ok(server)
     }
 
@@ -109,7 +112,7 @@ impl ServerUrl {
             ("sslmode", "prefer") => self.tls = Some(TlsMode::IfOffered),
             ("sslmode", "require" | "verify-ca" | "verify-full") => self.tls = Some(TlsMode::Required),
             ("sslmode", _) => return expected("verify-full, verify-ca, require, prefer or disable"),
-            ("sslrootcert", "system") => self.tls = Some(TlsMode::Required),
+            ("sslrootcert", "system") => {}
             ("sslrootcert", _) => return expected("system; add other authorities to [tune.wasm.egress] authorities"),
             ("channel_binding", "disable") => self.channel_binding = BindingMode::Disabled,
             ("channel_binding", "prefer") => self.channel_binding = BindingMode::IfOffered,
@@ -260,6 +263,12 @@ mod tests {
             let url = ServerUrl::parse(&format!("postgres://u@{rest}")).unwrap();
             assert_eq!(url.tls_mode(&url.hosts[0]), mode, "{rest}");
         }
+    }
+
+    #[test]
+    fn a_url_that_names_its_authorities_is_encrypted_whatever_follows() {
+        let server = ServerUrl::parse("postgres://u@localhost/a?sslrootcert=system&sslmode=disable").unwrap();
+        assert_eq!(server.tls_mode(&server.hosts[0]), TlsMode::Required);
     }
 
     #[test]
