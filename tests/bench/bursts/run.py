@@ -12,6 +12,7 @@ from call_costs import memory_calls, program_hop
 from cluster import LOAD_CORE
 from components import impatient, outgoing, probes
 from databases import sql_cost, sql_overload
+from failing_workers import failing_worker
 from javascript import js_density, js_first_call, js_hello, js_no_scan
 from load import Figures
 from load_matrix import floods, load_component, load_handler, load_script, load_server
@@ -29,7 +30,7 @@ CASES: dict[str, Callable[[Path], Figures]] = {
         *(js_hello, js_no_scan, js_first_call, js_density, bindings),
         *(new_worker, idle_nodes, many_idle_nodes),
         *(sql_overload, sql_cost),
-        site_change,
+        *(site_change, failing_worker),
         *(many_keys, most_keys, many_calls, drain, long_drain),
     ]
 }
