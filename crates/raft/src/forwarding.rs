@@ -27,9 +27,11 @@ impl<S: StateMachine> RaftGroup<S> {
         let channel = self.network.channel(recipient).map_err(|status| CallFailure::not_sent(status.message()))?;
         let client = CatalogClient::new(channel).max_decoding_message_size(self.config.max_message_bytes());
         let due = deadline.min(Instant::now() + self.config.forward_timeout);
+        // A relay may keep the commands until its time is over, and has to pass their expiry on to the leader.
+        let decided_by = if recipient == leader { deadline } else { expiry };
         let request = CommitRequest {
             commands: commands.iter().map(|command| Bytes::from(S::encode_command(command))).collect(),
-            timeout_ms: to_millis(deadline.saturating_duration_since(Instant::now())),
+            timeout_ms: to_millis(decided_by.saturating_duration_since(Instant::now())),
             group: self.member.group.0,
             relay: recipient != leader,
         };

@@ -27,7 +27,7 @@ impl Voters {
         let mut voters =
             Self { nodes: Vec::new(), networks: Vec::new(), disk_delays: Vec::new(), gossiping: Arc::default() };
         for node in (1..=3).map(NodeId) {
-            let network = MemoryNetwork { firewalled: Arc::default(), ..shared.clone() };
+            let network = MemoryNetwork { firewalled: Arc::default(), commit_delay: Arc::default(), ..shared.clone() };
             let delay = Arc::<Mutex<Duration>>::default();
             voters.disk_delays.push(Arc::clone(&delay));
             let delay = WriteDelay::new(move || *delay.lock());
@@ -109,6 +109,23 @@ async fn a_follower_that_cannot_connect_to_its_leader_writes_and_reads_through_a
     voters.nodes[0].add(2, 1).await;
     voters.nodes[2].group.read(Instant::now() + TIMEOUT).await.unwrap();
     assert_eq!(voters.nodes[2].group.applied_index(), voters.nodes[0].group.applied_index());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_expires_on_its_way_from_a_peer_is_refused_although_its_batch_has_time_left() {
+    let voters = Voters::start().await;
+    voters.block(2, 0);
+    sleep(SETTLING_TIME).await;
+    let sender = &voters.nodes[2];
+    sender.add(1, 1).await;
+
+    *voters.networks[1].commit_delay.lock() = Duration::from_secs(1);
+    let soon = Instant::now() + Duration::from_millis(500);
+    let expiring = sender.group.propose(vec![Addition { request: 2, amount: 100 }], soon);
+    let (expired, _) = tokio::join!(expiring, sender.add(3, 1));
+    assert!(expired.is_err());
+    sleep(SETTLING_TIME).await;
+    assert_eq!(sender.total().await, 2, "the expired write took effect");
 }
 
 #[tokio::test(start_paused = true)]
