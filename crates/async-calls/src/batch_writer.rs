@@ -109,7 +109,7 @@ pub(crate) fn join_additions(writes: impl IntoIterator<Item = Write>) -> Vec<Wri
 fn counters_before(joined: &[Write], after: &[i64]) -> BTreeMap<Key, i64> {
     let addition = |write: &Write| match write.change {
         Change::Add { amount, .. } => Some((write.key.clone(), amount)),
-        Change::Set { .. } | Change::SetReference { .. } | Change::Delete => None,
+        Change::Set { .. } | Change::SetReference { .. } | Change::Delete | Change::Check { .. } => None,
     };
     let additions = joined.iter().filter_map(addition).zip(after);
     additions.map(|((key, amount), after)| (key, after.saturating_sub(amount))).collect()

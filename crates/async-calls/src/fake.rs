@@ -253,7 +253,7 @@ pub fn format_rows(writes: &[Write]) -> String {
             Some(format!("{} {expiry} ={value}\n", write.key))
         }
         Change::Add { amount, .. } => Some(format!("{} never {amount:+}\n", write.key)),
-        Change::SetReference { .. } | Change::Delete => None,
+        Change::SetReference { .. } | Change::Delete | Change::Check { .. } => None,
     };
     writes.iter().filter_map(line).collect()
 }

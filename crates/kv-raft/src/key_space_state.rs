@@ -11,7 +11,7 @@ use onrush_proto::{
 };
 use onrush_raft::{FormatError, RowFormat, StateMachine};
 use onrush_table::Table;
-use onrush_types::ClusterVersion;
+use onrush_types::{ClusterVersion, Feature};
 use prost::Message;
 
 /// The format of records without stamps and tables, such as the parts of a backup.
@@ -82,6 +82,9 @@ impl StateMachine for KeySpaceState {
     }
 
     fn required_version(proposal: &Proposal) -> ClusterVersion {
+        if proposal.writes.iter().any(Write::is_check) {
+            return Feature::KeyChecks.since();
+        }
         version_with(proposal.stamp.is_some(), proposal.disk_bytes > 0)
     }
 
@@ -98,7 +101,7 @@ impl StateMachine for KeySpaceState {
         let size = |write: &Write| {
             let value = match &write.change {
                 Change::Set { value, .. } | Change::SetReference { value, .. } => value.len(),
-                Change::Add { .. } | Change::Delete => 0,
+                Change::Add { .. } | Change::Delete | Change::Check { .. } => 0,
             };
             write.key.as_str().len() + value + FIELDS_BYTES
         };

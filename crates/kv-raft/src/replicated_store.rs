@@ -8,7 +8,7 @@ use onrush_kv::{
     StoreError, StoreUsage, Write, Written,
 };
 use onrush_proto::stores::{StoreOperation, StoreReply};
-use onrush_types::{Code, Label, RequestId, StoreName};
+use onrush_types::{Code, Feature, Label, RequestId, StoreName};
 
 use crate::{
     GroupHost, StoreGroup,
@@ -60,6 +60,13 @@ impl ReplicatedStore {
 impl Propose for GroupClient {
     async fn propose(&self, store: &StoreName, writes: Vec<Write>) -> Result<Outcome, StoreError> {
         self.host.context.wait_until_converted(self.host.config.timeout).await?;
+        if writes.iter().any(Write::is_check)
+            && !self.host.context.catalog.borrow().level().supports(Feature::KeyChecks)
+        {
+            let level = Feature::KeyChecks.since();
+            let why = format!("check, min and max need level {level}: finish the upgrade (`onrush cluster status`)");
+            return Err(StoreError::new(Code::Unavailable, why));
+        }
         let proposal = Proposal {
             request: RequestId::new(),
             at_ms: self.host.context.clock.now_ms(),
@@ -145,7 +152,7 @@ fn check_size(writes: &[Write]) -> Result<(), StoreError> {
     }
     let size = |write: &Write| match &write.change {
         Change::Set { value, .. } | Change::SetReference { value, .. } => value.len(),
-        Change::Add { .. } | Change::Delete => 0,
+        Change::Add { .. } | Change::Delete | Change::Check { .. } => 0,
     };
     let bytes: usize = writes.iter().map(size).sum();
     if bytes > MAX_WRITE_BYTES {

@@ -90,7 +90,9 @@ impl StoppedGroup {
                     self.state.insert(store, &key, Entry { value, revision, expires_ms, content_bytes: 0 })?;
                 }
                 Change::Delete => self.state.remove(store, &key)?,
-                Change::SetReference { .. } | Change::Add { .. } => unreachable!("restores only set and delete keys"),
+                Change::SetReference { .. } | Change::Add { .. } | Change::Check { .. } => {
+                    unreachable!("restores only set and delete keys")
+                }
             }
             self.limit_memory()?;
         }

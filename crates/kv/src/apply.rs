@@ -80,7 +80,7 @@ impl KeySpace {
                 Outcome::Written(written)
             }
             Err(refusal) => {
-                for (write, row) in proposal.writes.iter().zip(replaced).rev() {
+                for (write, row) in proposal.writes.iter().zip(replaced).rev().filter(|(write, _)| !write.is_check()) {
                     match row {
                         Some(row) => self.insert_row(&proposal.store, &write.key, &row),
                         None => self.remove_row(&proposal.store, &write.key),
@@ -127,7 +127,8 @@ impl KeySpace {
         written: &mut Written,
     ) -> Result<Option<EntryRow>, Outcome> {
         // Most writes replace or delete whatever is there.
-        let needs_current = write.condition != Condition::None || matches!(write.change, Change::Add { .. });
+        let needs_current =
+            write.condition != Condition::None || matches!(write.change, Change::Add { .. } | Change::Check { .. });
         let current =
             if needs_current { KeyReader(self).get_reading_ahead(store, &write.key, self.time_ms) } else { None };
         let current = current.as_ref();
@@ -142,6 +143,7 @@ impl KeySpace {
         }
         let entry = match &write.change {
             Change::Delete => return Ok(self.remove_row(store, &write.key)),
+            Change::Check { min, max } => return check_bounds(write, current, *min, *max).map(|()| None),
             Change::Set { value, expires_ms } => {
                 let expires_ms = self.translate_expiry(*expires_ms, at_ms);
                 Entry { value: value.clone(), revision: written.revision, expires_ms, content_bytes: 0 }
@@ -193,6 +195,18 @@ pub fn exceeded_content_quota(namespace: &Label, needed: u64, limit: u64) -> Str
         "the objects of namespace {namespace} are at their limit: this needs {needed} of {limit} bytes. Delete \
          objects, or let them expire"
     )
+}
+
+fn check_bounds(write: &Write, current: Option<&Entry>, min: Option<i64>, max: Option<i64>) -> Result<(), Outcome> {
+    if min.is_none() && max.is_none() {
+        return Ok(());
+    }
+    let value = current.map_or(Some(0), Entry::as_counter).ok_or_else(|| not_a_counter(write))?;
+    if (min.unwrap_or(i64::MIN)..=max.unwrap_or(i64::MAX)).contains(&value) {
+        return Ok(());
+    }
+    let message = format!("the bound does not hold: {:?} would be {value}", write.key);
+    Err(Outcome::Refused { code: Code::Conflict, message })
 }
 
 fn not_a_counter(write: &Write) -> Outcome {

@@ -48,6 +48,13 @@ pub enum Change {
     },
     /// Deletes the key, if it exists.
     Delete,
+    /// Leaves the key as it is. If there is a bound, the key must be a counter within it; a missing one is 0.
+    Check {
+        /// The lowest value that is allowed.
+        min: Option<i64>,
+        /// The highest value that is allowed.
+        max: Option<i64>,
+    },
 }
 
 /// A change of one key, and its condition.
@@ -65,6 +72,11 @@ impl Write {
     /// A change without a condition.
     pub fn new(key: Key, change: Change) -> Self {
         Self { key, condition: Condition::None, change }
+    }
+
+    /// Whether it changes nothing.
+    pub const fn is_check(&self) -> bool {
+        matches!(self.change, Change::Check { .. })
     }
 }
 

@@ -6,6 +6,7 @@
 //! | `PUT keys/STORE/KEY?ttl=30s` | stores the body |
 //! | `POST keys/STORE/KEY?add=1` | adds to a counter and returns its new value |
 //! | `DELETE keys/STORE/KEY` | deletes the key |
+//! | `POST keys/STORE` | changes several keys, all or nothing |
 //! | `GET keys/STORE?prefix=P&after=KEY&limit=N` | keys in order, as JSON |
 //! | `GET keys/STORE?values=true`, `GET keys/STORE?key=A&key=B` | the same with their values; the named keys |
 //! | `GET objects/STORE/KEY` | the object, with its sha256 as `etag` |

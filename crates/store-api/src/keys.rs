@@ -1,5 +1,6 @@
 //! Requests for keys.
 
+mod atomic; // changes of several keys, all or nothing
 mod list; // several keys in one response
 
 use bytes::Bytes;
@@ -29,8 +30,11 @@ pub(crate) async fn answer(
     request: Request<Body>,
 ) -> Result<Response<Body>, StoreError> {
     let Some(key) = key else {
+        if request.method() == Method::POST {
+            return atomic::respond(access, &store, parameters, request).await;
+        }
         if !is_read(request.method()) {
-            return Ok(method_not_allowed("GET, HEAD"));
+            return Ok(method_not_allowed("GET, HEAD, POST"));
         }
         let listed = list::respond(access, &store, parameters).await?;
         return Ok(check_list_conditions(request.headers())?.unwrap_or(listed));

@@ -7,7 +7,7 @@ mod body_checks; // the announced length and checksums of a body
 mod checksum; // their algorithms
 #[cfg(any(test, feature = "test-util"))]
 pub mod conformance; // what every object store must do
-pub mod documents; // JSON in responses
+pub mod documents; // JSON in requests and responses
 mod error; // errors as HTTP responses
 #[cfg(any(test, feature = "test-util"))]
 pub mod fake; // objects in memory

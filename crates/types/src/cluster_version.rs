@@ -48,6 +48,8 @@ pub enum Feature {
     RequestReceipts,
     /// A worker lends permits of its share of a function's `concurrency` to other workers.
     PermitLoans,
+    /// A write to a store may only check its key, or the bounds of its counter.
+    KeyChecks,
 }
 
 impl Feature {
@@ -57,7 +59,7 @@ impl Feature {
             Self::ReadOnlyImages | Self::NoOlderInterpreters => 11,
             Self::StorageRole => 9,
             Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
-            Self::RequestReceipts | Self::PermitLoans => 11,
+            Self::RequestReceipts | Self::PermitLoans | Self::KeyChecks => 11,
         })
     }
 }

@@ -37,17 +37,18 @@ pub(crate) enum StoreKind {
     Objects,
 }
 
-impl StoreKind {
+impl StoreTarget {
     /// The name of a request's change in the audit log; none if it only reads.
-    fn change(self, method: &Method) -> Option<&'static str> {
-        match (self, method.as_str()) {
+    fn change(&self, method: &Method) -> Option<&'static str> {
+        match (self.kind, method.as_str()) {
             (_, "GET" | "HEAD") => None,
-            (Self::Keys, "PUT") => Some("key set"),
-            (Self::Keys, "POST") => Some("key add"),
-            (Self::Keys, _) => Some("key delete"),
-            (Self::Objects, "PUT") => Some("object put"),
-            (Self::Objects, "POST") => Some("object sign"),
-            (Self::Objects, _) => Some("object delete"),
+            (StoreKind::Keys, "PUT") => Some("key set"),
+            (StoreKind::Keys, "POST") if self.key.is_empty() => Some("key atomic"),
+            (StoreKind::Keys, "POST") => Some("key add"),
+            (StoreKind::Keys, _) => Some("key delete"),
+            (StoreKind::Objects, "PUT") => Some("object put"),
+            (StoreKind::Objects, "POST") => Some("object sign"),
+            (StoreKind::Objects, _) => Some("object delete"),
         }
     }
 }
@@ -62,7 +63,7 @@ impl Api {
         let namespace = parse::namespace(DEFAULT_NAMESPACE)?;
         let access = StateAccess { state: self.parts.state.clone(), namespace, scope: StoreScope::All };
         let store = access.store(&target.store)?;
-        let Some(change) = target.kind.change(request.method()) else {
+        let Some(change) = target.change(request.method()) else {
             self.allow(Some(&store.namespace), Operation::ReadStores)?;
             return Ok(answer(&access, request).await);
         };
@@ -116,6 +117,7 @@ impl Api {
             Change::Set { .. } | Change::SetReference { .. } => "key set",
             Change::Add { .. } => "key add",
             Change::Delete => "key delete",
+            Change::Check { .. } => "key atomic",
         };
         self.allow_write(change, &store, write.key.as_str())?;
         let keys = Arc::clone(&self.parts.state.keys);
@@ -143,7 +145,7 @@ impl Api {
 /// Reads the value before the change begins, so that a slow client does not take the place of other changes.
 async fn receive_value(request: Request<Body>) -> Result<Request<Body>, ApiError> {
     let (head, body) = request.into_parts();
-    if head.method != Method::PUT {
+    if !matches!(head.method, Method::PUT | Method::POST) {
         return Ok(Request::from_parts(head, Body::empty()));
     }
     let value = timeout(VALUE_TIMEOUT, read_value(body)).await;

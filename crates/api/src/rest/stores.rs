@@ -10,7 +10,7 @@ use axum::{
     extract::{FromRequest, FromRequestParts as _, Request, State},
     response::Response,
 };
-use onrush_store_api::documents::{ListedKeys, ListedObjects, SignedUrl};
+use onrush_store_api::documents::{AtomicRequest, AtomicResult, ListedKeys, ListedObjects, SignedUrl};
 use serde::Deserialize;
 
 use self::parameters::{
@@ -37,6 +37,7 @@ endpoints! {
     set_key => ChangeStore,
     add_to_key => ChangeStore,
     delete_key => ChangeStore,
+    change_keys => ChangeStore,
     list_objects => ReadStores,
     get_object => ReadStores,
     put_object => ChangeStore,
@@ -92,6 +93,16 @@ async fn list_stores(State(api): State<Arc<Api>>) -> JsonResult<Vec<StoreView>> 
     responses((status = 200, body = ListedKeys), Errors<400, 404, 503>),
 )]
 async fn list_keys(request: StoreRequest) -> Result<Response, ApiError> {
+    request.answer(StoreKind::Keys).await
+}
+
+/// Changes several keys, all or nothing, and returns a result for each entry.
+#[utoipa::path(
+    post, path = "/v1/keys/{store}",
+    request_body = AtomicRequest,
+    responses((status = 200, body = Vec<AtomicResult>), Errors<400, 412, 413, 502, 503>),
+)]
+async fn change_keys(request: StoreRequest) -> Result<Response, ApiError> {
     request.answer(StoreKind::Keys).await
 }
 

@@ -54,6 +54,7 @@ fn record(map: &mut BTreeMap<EntryKey, Entry>, proposal: &Proposal, revision: u6
         let current = map.remove(&key).filter(|entry| !entry.is_expired(proposal.at_ms));
         let (value, expires_ms, content_bytes) = match write.change.clone() {
             Change::Delete => continue,
+            Change::Check { .. } => unreachable!("checks are not generated"),
             Change::Set { value, expires_ms } => (value, expires_ms, 0),
             Change::SetReference { value, expires_ms, content_bytes } => (value, expires_ms, content_bytes),
             Change::Add { amount, expires_ms } => {

@@ -85,6 +85,7 @@ impl From<&Write> for internal::StoreWrite {
             }
             Change::Add { amount, expires_ms } => (WireChange::Add(*amount), *expires_ms),
             Change::Delete => (WireChange::Delete(Nothing {}), None),
+            Change::Check { min, max } => (WireChange::Check(internal::StoreCheck { min: *min, max: *max }), None),
         };
         Self { key: write.key.to_string(), condition, change: Some(change), expires_ms, content_bytes: named_bytes }
     }
@@ -109,6 +110,7 @@ impl TryFrom<internal::StoreWrite> for Write {
             },
             WireChange::Add(amount) => Change::Add { amount, expires_ms },
             WireChange::Delete(Nothing {}) => Change::Delete,
+            WireChange::Check(internal::StoreCheck { min, max }) => Change::Check { min, max },
         };
         Ok(Self { key: read_key(WHAT, &wire.key)?, condition, change })
     }
@@ -164,6 +166,7 @@ mod tests {
             Write { key: key("a"), condition: Condition::Absent, change: set },
             Write { key: key("b"), condition: Condition::Revision(9), change: add },
             Write::new(key("c"), Change::Delete),
+            Write::new(key("c"), Change::Check { min: Some(0), max: None }),
             Write::new(key("d"), Change::SetReference { value: "w".into(), expires_ms: None, content_bytes: 0 }),
         ];
         let proposal = onrush_kv::fake::proposal(5, writes);

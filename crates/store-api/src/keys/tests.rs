@@ -6,6 +6,8 @@ use onrush_seams::WallClock;
 use super::*;
 use crate::{ClusterState, StoreScope, answer, test_client::request};
 
+mod atomic;
+
 struct StoppedClock;
 
 impl WallClock for StoppedClock {
@@ -110,7 +112,7 @@ async fn a_function_uses_only_the_stores_that_it_names() {
         ("GET /keys/links/a?consistancy=local", 400),
         ("POST /keys/links/a", 400),
         ("PATCH /keys/links/a", 405),
-        ("POST /keys/links", 405),
+        ("PUT /keys/links", 405),
         ("GET /other", 404),
     ] {
         assert_eq!(caller.send(line, "", "").await.0, expected, "{line}");
