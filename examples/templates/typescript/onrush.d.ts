@@ -131,7 +131,18 @@ interface KVNamespace<Key extends string = string> {
   list(options?: KVNamespaceListOptions): Promise<KVNamespaceListResult<Key>>;
   /** Adds to a counter atomically, by default 1, and returns the sum. The expiry applies only to a new counter. */
   increment(key: Key, amount?: number, options?: KVNamespacePutOptions): Promise<number>;
+  /**
+   * Applies up to 100 entries in order, all or none. Returns the sum for each `increment` and true for the others, or
+   * null if a condition or a bound fails.
+   */
+  atomic(entries: KVAtomicEntry<Key>[]): Promise<(true | number)[] | null>;
 }
+
+type KVAtomicEntry<Key = string> =
+  | ({ put: Key; value: KVContent; expirationTtl?: number } & Partial<KVCondition>)
+  | ({ increment: Key; amount?: number; min?: number; max?: number; expirationTtl?: number } & Partial<KVCondition>)
+  | ({ delete: Key } & Partial<KVCondition>)
+  | ({ check: Key } & KVCondition);
 
 /** `cacheTtl` has no effect. */
 type KVType<Type> = Type | { type: Type; cacheTtl?: number };

@@ -34,16 +34,13 @@ async function describeSeats(env: Env, ticket: string): Promise<Response> {
 /** One seat for each ticket, and one ticket for each seat. After a failure, the same request can be sent again. */
 async function buy(env: Env, ticket: string, wanted: number): Promise<Response> {
   const orderKey = `order/${ticket}`;
-  await env.SALES.put(orderKey, wanted, { ifAbsent: true });
-  const order = await env.SALES.getWithMetadata(orderKey);
-  if (order.value === null) return refuse(409, "Please try again.");
+  const isBought = await env.SALES.atomic([
+    { put: orderKey, value: wanted, ifAbsent: true },
+    { put: `seat/${wanted}`, value: ticket, ifAbsent: true },
+  ]);
+  const seat = isBought ? wanted : await env.SALES.get<number>(orderKey, "json");
+  if (seat === null) return refuse(409, `Seat ${wanted} has just been sold. Please choose another one.`);
 
-  const seat = Number(order.value);
-  const isNew = await env.SALES.put(`seat/${seat}`, ticket, { ifAbsent: true });
-  if (!isNew && (await env.SALES.get(`seat/${seat}`)) !== ticket) {
-    await env.SALES.delete(orderKey, { ifRevision: order.revision });
-    return refuse(409, `Seat ${seat} has just been sold. Please choose another one.`);
-  }
   await env.LIVE.publish("seats", { seat });
   return Response.json({ seat });
 }

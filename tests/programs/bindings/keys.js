@@ -53,6 +53,21 @@ export const keyTests = ({ MY_DATA: kv }) => ({
     equal(keys.map(({ expiration = 0 }) => Math.round((expiration - now) / 1000)), [1, 2, 3, 4]);
   },
 
+  async "concurrent atomic changes keep their bound, and a refused one leaves nothing"() {
+    await kv.put("stock", 5);
+    const draws = Array.from({ length: 20 }, (_, visitor) =>
+      kv.atomic([
+        { put: `winner/${visitor}`, value: new Uint8Array([0, 255]), ifAbsent: true },
+        { increment: "stock", amount: -1, min: 0 },
+      ]),
+    );
+    const results = (await Promise.all(draws)).filter((result) => result !== null);
+    equal(results.map(String).sort(), ["true,0", "true,1", "true,2", "true,3", "true,4"]);
+    const { keys } = await kv.list({ prefix: "winner/" });
+    equal([keys.length, await kv.get("stock")], [5, "0"]);
+    equal(await kv.get(keys[0].name, "arrayBuffer"), [0, 255]);
+  },
+
   async "concurrent increments are all counted"() {
     const values = await Promise.all(Array.from({ length: 400 }, () => kv.increment("counter")));
     equal([new Set(values).size, Math.min(...values), await kv.increment("counter", -5)], [400, 1, 395]);

@@ -2,6 +2,7 @@
 
 import { host } from "../../host.js";
 import { asBytes, toText } from "../../web/blob/bytes.js";
+import { Response } from "../../web/fetch.js";
 import { getHeader } from "../../web/fetch/header-list.js";
 import { toBytes } from "../../web/idl.js";
 import { toStream } from "../transport.js";
@@ -14,6 +15,7 @@ import { expectText, sendForText, sendSmall } from "./small-request.js";
 /** @typedef {string | { type?: string, cacheTtl?: number }} ReadOptions */
 /** @typedef {{ expiration?: number, expirationTtl?: number }} Expiry */
 /** @typedef {{ ifAbsent?: boolean, ifRevision?: number | null }} Condition */
+/** @typedef {Condition & Record<string, unknown>} AtomicEntry */
 /** @typedef {(content: Bytes | string) => unknown} Reader */
 /** @typedef {{ value?: string, value_base64?: string }} ListedValue */
 /** @typedef {{ key: string, revision: number, expires_ms?: number } & ListedValue} ListedKey */
@@ -119,6 +121,16 @@ export function createKvNamespace(store) {
         return Promise.reject(error);
       }
     },
+
+    /**
+     * Applies all entries or none. Returns their results, or null if a condition or a bound fails.
+     * @param {AtomicEntry[]} entries
+     */
+    async atomic(entries) {
+      if (!Array.isArray(entries)) throw new TypeError("invalid entries: expected an array");
+      const body = JSON.stringify({ atomic: await Promise.all(entries.map(encodeEntry)) });
+      return await sendForText("POST", storePath, [], host.encodeText(body), toResults);
+    },
   };
 }
 
@@ -146,6 +158,40 @@ function toSum(status, text) {
   const sum = +expectText(status, text);
   if (Number.isSafeInteger(sum)) return sum;
   throw new RangeError(`the counter is now ${text}, which a number cannot express; get() returns it as text`);
+}
+
+/**
+ * The node checks the entry. This refuses only what JSON would drop, and lets a value be anything that `put` takes.
+ * @param {AtomicEntry} entry
+ */
+async function encodeEntry(entry) {
+  readCondition(entry);
+  for (const name of ["amount", "min", "max"]) {
+    if (name in entry && !Number.isSafeInteger(entry[name])) throw new TypeError(`invalid ${name}: expected an integer`);
+  }
+  const { value, expirationTtl, ...rest } = entry;
+  const encoded = expirationTtl === undefined ? rest : { ...rest, expirationTtl: checkTtl(expirationTtl) };
+  if (value === undefined) return encoded;
+  if (isPrimitive(value)) return { ...encoded, value: String(value).toWellFormed() };
+  return { ...encoded, valueBase64: (await new Response(checkContent(value)).bytes()).toBase64() };
+}
+
+/** @param {unknown} seconds */
+function checkTtl(seconds) {
+  if (Number.isFinite(seconds)) return seconds;
+  throw new TypeError(`invalid expirationTtl ${seconds}: expected a number of seconds`);
+}
+
+/**
+ * @param {number} status
+ * @param {string} text
+ */
+function toResults(status, text) {
+  if (status === PRECONDITION_FAILED) return null;
+  /** @type {(true | number)[]} */
+  const results = JSON.parse(expectText(status, text));
+  if (results.every((result) => result === true || Number.isSafeInteger(result))) return results;
+  throw new RangeError(`the results are ${text}, which numbers cannot express; get() returns a counter as text`);
 }
 
 /** @param {unknown} value */
