@@ -458,6 +458,26 @@ export class KeyStore {
   }
 
   /**
+   * Applies all entries or none, such as `{ increment: "stock", amount: -1, min: 0 }`. Returns the sum for each
+   * `increment` and true for the others, or null if a condition or a bound fails.
+   * @param {Record<string, unknown>[]} entries
+   * @returns {Promise<(true | number)[] | null>}
+   */
+  async atomic(entries) {
+    const atomic = entries.map(({ value, ...entry }) => {
+      if (Object.values(entry).includes(undefined)) throw new TypeError("an entry has an option that is undefined");
+      if (value instanceof Uint8Array) return { ...entry, valueBase64: Buffer.from(value).toString("base64") };
+      return { ...entry, value };
+    });
+    const reply = await request("POST", this.#url, { body: { atomic } }).catch(nullIfConflict);
+    if (!reply) return null;
+    /** @type {(true | number)[]} */
+    const results = readJson(reply);
+    if (results.every((result) => result === true || Number.isSafeInteger(result))) return results;
+    throw new RangeError("a counter is now more than a number can express; get() returns it as text");
+  }
+
+  /**
    * Deletes a key. Without a condition, it succeeds if there is none.
    * @param {string} key
    * @param {{ifRevision?: number}} [options]
@@ -667,6 +687,12 @@ function toError(reply) {
     // Not an error of Onrush.
   }
   return new ApiError(reply, { code: "unknown", message: `status ${reply.status}: ${text.slice(0, 200)}` });
+}
+
+/** @param {unknown} error */
+function nullIfConflict(error) {
+  if (error instanceof ApiError && error.code === "conflict") return null;
+  throw error;
 }
 
 /** @param {unknown} error */

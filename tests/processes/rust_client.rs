@@ -44,6 +44,10 @@ async fn the_example_runs() {
     assert_eq!(listed.len(), 1);
     assert_eq!(replies.get(&listed[0].key).await.unwrap().text().await.unwrap(), "hello again");
     assert_eq!(client.keys("example").unwrap().add("runs", 2, None).await.unwrap(), 3);
+    let entries = [serde_json::json!({ "increment": "runs", "max": 4 })];
+    for expected in [Some(vec![4.into()]), None] {
+        assert_eq!(client.keys("example").unwrap().atomic(&entries).await.unwrap(), expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -56,6 +56,17 @@ test("a counter goes up and down", async () => {
   await assert.rejects(platform.keys("notes").add(key), /is now 9007199254740993/);
 });
 
+test("several keys change together or not at all", async () => {
+  const [notes, key, counter] = [platform.keys("notes"), randomUUID(), randomUUID()];
+  const change = (/** @type {number} */ byte) =>
+    notes.atomic([
+      { put: key, value: new Uint8Array([byte]) },
+      { increment: counter, max: 1 },
+    ]);
+  assert.deepEqual([await change(255), await change(0)], [[true, 1], null]);
+  assert.deepEqual((await notes.get(key))?.data, new Uint8Array([255]));
+});
+
 test("an object is streamed, signed and deleted", async () => {
   const files = platform.objects("files");
   const key = randomUUID();

@@ -1,9 +1,12 @@
 """Key-value stores."""
 
-from collections.abc import Iterator
+import base64
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
 from .encoding import Body, Duration, conditions, duration, segment, to_bytes, with_query
-from .errors import NotFound
+from .errors import Conflict, NotFound
 from .models import KeyInfo, Reply, Value, from_document
 from .transport import Transport
 
@@ -40,6 +43,19 @@ class KeyStore:
         """Adds to a counter atomically and returns its new value. `ttl` applies only if that creates the counter."""
         return int(self._transport.request("POST", self._target(key, add=amount, ttl=duration(ttl))).body)
 
+    def atomic(self, entries: Iterable[Mapping[str, Any]]) -> Sequence[int] | None:
+        """Applies all entries or none, such as `{"increment": "stock", "amount": -1, "min": 0}`.
+
+        Returns the sum for each `increment` and `True` for the others, or none if a condition or a bound fails.
+        """
+        body = to_bytes({"atomic": [_encode_entry(entry) for entry in entries]})
+        try:
+            reply = self._transport.request("POST", self._path, body)
+        except Conflict:
+            return None
+        results: Sequence[int] = json.loads(reply.body)
+        return results
+
     def delete(self, key: str, *, if_revision: int | None = None) -> None:
         """Deletes a key. Without a condition, it succeeds if there is none."""
         self._transport.request("DELETE", self._target(key), headers=conditions(False, if_revision))
@@ -51,6 +67,13 @@ class KeyStore:
 
     def _target(self, key: str, **query: str | int | None) -> str:
         return with_query(f"{self._path}/{segment(key)}", query)
+
+
+def _encode_entry(entry: Mapping[str, Any]) -> dict[str, Any]:
+    encoded = dict(entry)
+    if isinstance(encoded.get("value"), bytes | dict | list):
+        encoded["valueBase64"] = base64.b64encode(to_bytes(encoded.pop("value"))).decode()
+    return encoded
 
 
 def _revision(reply: Reply) -> int:

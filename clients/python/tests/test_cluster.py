@@ -203,6 +203,12 @@ class Keys(unittest.TestCase):
     def test_a_counter_goes_up_and_down(self) -> None:
         self.assertEqual([client.keys().add("count", amount) for amount in (5, 0, -7)], [5, 5, -2])
 
+    def test_several_keys_change_together_or_not_at_all(self) -> None:
+        store = client.keys("draw")
+        changes = [[{"put": "won", "value": value}, {"increment": "winners", "max": 1}] for value in (b"\xff", "b")]
+        self.assertEqual([store.atomic(entries) for entries in changes], [[True, 1], None])
+        self.assertEqual(getattr(store.get("won"), "data", None), b"\xff")
+
 
 class Objects(unittest.TestCase):
     def test_special_keys_stay_distinct_across_pages(self) -> None:

@@ -9,6 +9,7 @@ use onrush_proto::v1::{
 };
 use onrush_types::{Code, StoreName};
 use reqwest::Body;
+use serde_json::{Value, json};
 
 use crate::{
     ApiClient, ClientError,
@@ -79,6 +80,20 @@ impl KeysClient {
         // gRPC has no counters.
         let response = self.client.send(new_request(Method::POST, &path, Body::default())?).await?;
         response.json().await.map_err(ClientError::invalid_response)
+    }
+
+    /// Applies all entries or none, such as `json!({ "increment": "stock", "amount": -1, "min": 0 })`. Returns the sum
+    /// for each `increment` and `true` for the others, or `None` if a condition or a bound fails.
+    ///
+    /// # Errors
+    /// [`ClientError`].
+    pub async fn atomic(&self, entries: &[Value]) -> Result<Option<Vec<Value>>, ClientError> {
+        let body = json!({ "atomic": entries }).to_string();
+        match self.client.send(new_request(Method::POST, &format!("/v1/keys/{}", self.store), body.into())?).await {
+            Ok(response) => response.json().await.map_err(ClientError::invalid_response),
+            Err(error) if error.code() == Code::Conflict => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Deletes a key. Succeeds if there is none.
