@@ -50,6 +50,10 @@ const FAULT_EVENTS: &[&str] = &[
     "asynchronous calls that ran again",
     "attempts lost with their node",
     "dead letters",
+    "workers avoided for errors",
+    "workers avoided for hanging calls",
+    "workers seen as behind",
+    "calls kept from a lagging worker",
 ];
 
 /// The same for a batch with an operator.

@@ -9,12 +9,13 @@ use std::{
 };
 
 use async_trait::async_trait;
-use onrush_invoke::{Body, Invocation, Invoke, InvokeError, LoadReport, LoadSource, Reached, Reply};
+use onrush_invoke::{Body, Deadline, Invocation, Invoke, InvokeError, LoadReport, LoadSource, Reached, Reply};
 use onrush_types::{Code, InvocationId, NodeId};
 use rand::RngExt as _;
 
 use crate::{
     flood::{FLOOD_BODY, FLOODING_NAMESPACE},
+    half_broken::{WATCHED_CALL_TIME, WATCHED_NAMESPACE, WorkerFailure},
     run_kind::RunKind,
     simulated_cluster::SimulatedCluster,
 };
@@ -75,6 +76,20 @@ impl FakeWorker {
         Reply { response, node: self.node.to_string().into(), load: load_report(self.in_flight()) }
     }
 
+    async fn run_watched_call(&self, deadline: Deadline) -> Result<Reply, InvokeError> {
+        let mut response = http::Response::new(Body::whole(""));
+        let failing = self.cluster.watched_calls().failing.filter(|(node, _)| *node == self.node);
+        match failing {
+            None => tokio::time::sleep(WATCHED_CALL_TIME).await,
+            Some((_, WorkerFailure::Error)) => *response.status_mut() = http::StatusCode::INTERNAL_SERVER_ERROR,
+            Some((_, WorkerFailure::Hang)) => {
+                tokio::time::sleep(deadline.remaining()).await;
+                return Err(InvokeError::deadline(Reached::MaybeRan, "the function did not answer in time"));
+            }
+        }
+        Ok(self.reply(response))
+    }
+
     fn record_execution(&self, call: &Invocation) {
         if let Some(attempt) = async_attempt(call) {
             self.cluster.count_event("asynchronous attempts");
@@ -132,6 +147,10 @@ impl Drop for InFlightGuard<'_> {
 #[async_trait]
 impl Invoke for FakeWorker {
     async fn invoke(&self, call: Invocation) -> Result<Reply, InvokeError> {
+        let is_watched = call.target.function.namespace.as_str() == WATCHED_NAMESPACE;
+        if is_watched {
+            self.cluster.watched_calls().arrivals.entry(call.id).or_default().push(self.node);
+        }
         if call.deadline.has_passed() {
             return Err(InvokeError::deadline(Reached::NotSent, "the deadline passed before the call began"));
         }
@@ -147,6 +166,9 @@ impl Invoke for FakeWorker {
             return Err(error.with_load(load_report(in_flight)));
         }
         let _guard = InFlightGuard::new(&self.in_flight);
+        if is_watched {
+            return self.run_watched_call(call.deadline).await;
+        }
         self.record_execution(&call);
         tokio::time::sleep(self.draw_duration(&call)).await;
         let mut response = http::Response::new(Body::whole(call.id.to_string()));

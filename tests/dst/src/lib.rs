@@ -19,6 +19,7 @@ mod fake_worker; // a worker without functions
 mod faults; // faults, drawn from the seed
 mod flood; // a namespace that floods
 mod full_disk; // what a node does while its disk is full
+mod half_broken; // calls beside a worker that fails or lags
 mod heartbeats; // failure detection, instead of gossip
 mod invariants; // what must hold after each step
 mod machine_disk; // the disk of a machine

@@ -26,6 +26,7 @@ use crate::{
     coverage::Coverage,
     disk_snapshot::DiskSnapshot,
     expiry_ledger::ExpiryLedger,
+    half_broken::WatchedCalls,
     machine_disk::MachineDisk,
     pace::ClientPace,
     run_kind::RunSettings,
@@ -201,6 +202,9 @@ pub(crate) struct SimulatedCluster {
     pub(crate) duplicates_messages: AtomicBool,
     /// Whether a fault is injected now.
     pub(crate) has_fault: AtomicBool,
+    /// Whether the nodes compare their replicas with those of their peers.
+    pub(crate) watches_lag: AtomicBool,
+    watched_calls: Mutex<WatchedCalls>,
     history: Mutex<History>,
     calls: Mutex<BTreeMap<InvocationId, CallRecord>>,
     call_ledger: Mutex<CallLedger>,
@@ -225,6 +229,8 @@ impl SimulatedCluster {
             network: SimulatedNetwork::default(),
             duplicates_messages: AtomicBool::new(false),
             has_fault: AtomicBool::new(false),
+            watches_lag: AtomicBool::new(false),
+            watched_calls: Mutex::default(),
             history: Mutex::default(),
             calls: Mutex::default(),
             call_ledger: Mutex::default(),
@@ -248,6 +254,10 @@ impl SimulatedCluster {
 
     pub(crate) fn calls(&self) -> MutexGuard<'_, BTreeMap<InvocationId, CallRecord>> {
         self.calls.lock()
+    }
+
+    pub(crate) fn watched_calls(&self) -> MutexGuard<'_, WatchedCalls> {
+        self.watched_calls.lock()
     }
 
     /// What is observed of asynchronous calls.

@@ -229,7 +229,7 @@ async fn join_and_serve(index: usize, cluster: Arc<SimulatedCluster>) -> anyhow:
     machine.set_running_node(Some(Arc::clone(&node)));
     tokio::select! {
         result = node_tasks::run(&node, received_requests) => result,
-        result = heartbeats::run(&cluster, datagrams, node.own_info.subscribe(), view_sender) => Ok(result?),
+        result = heartbeats::run(&node, datagrams, view_sender) => Ok(result?),
         never = announce_space(&node, &machine.disk) => match never {},
         never = sync.run() => match never {},
         never = record_rewinds(node.clock.clone(), node.consensus.clone()) => match never {},

@@ -2,6 +2,7 @@
 //! recover, and checks what clients have observed.
 
 pub(crate) mod final_checks; // what must hold for the whole run
+mod half_broken_phase; // a worker that fails, and one that lags
 mod operator_actions; // performs an operator's actions
 
 use std::{
@@ -125,7 +126,7 @@ fn run_with_faults(seed: u64, nodes: Option<usize>, keep_trace: bool, dir: &Path
         clones: 0,
     };
     simulation.add_machines();
-    let result = simulation.run_phases(&mut random);
+    let result = simulation.run_phases(seed, &mut random);
     final_checks::count_final_events(&cluster, &simulation.invariants);
     RunReport::new(seed, nodes, &cluster, simulation.sim.elapsed(), result)
 }
@@ -170,7 +171,7 @@ impl Simulation {
     }
 
     /// Forms the cluster, injects faults, and waits until it has recovered.
-    fn run_phases(&mut self, random: &mut SmallRng) -> anyhow::Result<()> {
+    fn run_phases(&mut self, seed: u64, random: &mut SmallRng) -> anyhow::Result<()> {
         self.await_service().context("the cluster did not form")?;
         let end = self.sim.elapsed() + FAULT_PHASE;
         while self.sim.elapsed() < end {
@@ -181,7 +182,11 @@ impl Simulation {
             }
             self.inject_fault(random)?;
         }
-        self.await_service().context("the cluster did not recover after the last fault")
+        self.await_service().context("the cluster did not recover after the last fault")?;
+        if half_broken_phase::has_half_broken_phase(seed) {
+            self.run_half_broken_phase(random)?;
+        }
+        Ok(())
     }
 
     /// Draws a fault, injects it for a while, and restarts the nodes that it has stopped.
