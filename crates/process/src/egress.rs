@@ -244,6 +244,12 @@ fn proxy_variables(
     proxied.into_iter().chain(direct).collect()
 }
 
+/// The proxy that these variables name.
+pub(crate) fn find_proxy(variables: &[EndpointVariable]) -> Option<SocketAddr> {
+    let variable = variables.iter().find(|variable| PROXY_VARIABLES.contains(&variable.name))?;
+    variable.value.strip_prefix("http://")?.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -256,6 +262,7 @@ mod tests {
             |name: &str| variables.iter().find(|variable| variable.name == name).map(|variable| &*variable.value);
         assert_eq!(value("https_proxy"), Some("http://127.0.0.1:4000"));
         assert_eq!(value("NO_PROXY"), Some("localhost,127.0.0.1,::1"));
+        assert_eq!(find_proxy(&variables), Some(proxy));
         let own = BTreeMap::from([("http_proxy".to_owned(), "http://proxy.example:3128".to_owned())]);
         assert!(proxy_variables(proxy, &own, false).is_empty());
     }

@@ -119,7 +119,7 @@ impl HttpClient {
     async fn connect(&self, port: u16) -> Result<Box<ClientConnection>, SendError> {
         let stream = self.program.connect(port).await.map_err(SendError::Connect)?;
         stream.set_nodelay(true).map_err(SendError::Connect)?;
-        let handshake = http1::handshake(TokioIo::new(ServerConnection::new(stream)));
+        let handshake = http1::handshake(TokioIo::new(ServerConnection::new(stream, self.kind)));
         let (sender, driver) = handshake.await.map_err(SendError::Exchange)?;
         Ok(Box::new(ClientConnection { sender, driver }))
     }

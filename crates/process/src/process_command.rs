@@ -7,6 +7,7 @@ use tokio::process::Command;
 
 use crate::{
     confine::{Sandbox, TASK_ROOT},
+    egress::find_proxy,
     instance::ProcessTemplate,
     package::BOOTSTRAP,
 };
@@ -49,7 +50,7 @@ pub(crate) fn build_command(template: &ProcessTemplate, endpoints: &[EndpointVar
         set_lambda_variables(&mut command, template);
     }
     if matches!(template.sandbox, Sandbox::Confined(_)) && uses_java(template) {
-        limit_java_heap(&mut command, spec.limits.memory);
+        set_java_options(&mut command, spec.limits.memory, endpoints);
     }
 
     command
@@ -68,11 +69,16 @@ fn uses_java(ProcessTemplate { files, spec, .. }: &ProcessTemplate) -> bool {
         || files.image.as_ref().is_some_and(|image| image.has_java)
 }
 
-/// A JVM sizes its heap by its control group, which a sandbox does not show. The function's own options follow these,
-/// and so override them. JVMs that lack an option still start.
-fn limit_java_heap(command: &mut Command, memory: u64) {
+/// A JVM sizes its heap by its control group, which a sandbox does not show, and it ignores `HTTP_PROXY`. The function's
+/// own options follow these, and so override them. JVMs that lack an option still start.
+fn set_java_options(command: &mut Command, memory: u64, endpoints: &[EndpointVariable]) {
     let mut options =
         OsString::from(format!("-XX:+IgnoreUnrecognizedVMOptions -XX:MaxRAM={memory} -XX:MaxRAMPercentage=60.0"));
+    if let Some(proxy) = find_proxy(endpoints) {
+        for scheme in ["http", "https"] {
+            options.push(format!(" -D{scheme}.proxyHost={} -D{scheme}.proxyPort={}", proxy.ip(), proxy.port()));
+        }
+    }
     if let Some((_, Some(own))) = command.as_std().get_envs().find(|(name, _)| *name == JAVA_OPTIONS) {
         options.push(" ");
         options.push(own);
@@ -113,4 +119,22 @@ fn set_lambda_variables(command: &mut Command, template: &ProcessTemplate) {
         1 => command.env_remove(MAX_CONCURRENCY),
         calls => command.env(MAX_CONCURRENCY, calls.to_string()),
     };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_jvm_gets_the_proxy_of_its_sandbox_before_its_own_options() {
+        let options = |endpoints: &[EndpointVariable]| {
+            let mut command = Command::new("java");
+            set_java_options(command.env(JAVA_OPTIONS, "-Down"), 1 << 20, endpoints);
+            command.as_std().get_envs().next().unwrap().1.unwrap().to_str().unwrap().to_owned()
+        };
+        let proxied = options(&[EndpointVariable { name: "HTTP_PROXY", value: "http://127.0.0.1:4000".to_owned() }]);
+        let http = "-Dhttp.proxyHost=127.0.0.1 -Dhttp.proxyPort=4000";
+        assert!(proxied.ends_with(&format!("{http} {} -Down", http.replace("http", "https"))), "{proxied}");
+        assert!(!options(&[]).contains("proxy"));
+    }
 }

@@ -11,6 +11,8 @@ use tokio::{
     net::TcpStream,
 };
 
+use crate::http_client::ServerKind;
+
 /// A connection whose reads do not fail because of the request.
 ///
 /// A server that refuses an upload often closes the connection without reading it. The system then reports errors,
@@ -20,15 +22,28 @@ pub(crate) struct ServerConnection {
     stream: TcpStream,
     /// The server reads no more of the request.
     is_request_refused: bool,
+    kind: ServerKind,
+    /// Something was written since the last read, after which the system delays its acknowledgements.
+    is_reply_due: bool,
 }
 
 impl ServerConnection {
-    pub(crate) const fn new(stream: TcpStream) -> Self {
-        Self { stream, is_request_refused: false }
+    pub(crate) const fn new(stream: TcpStream, kind: ServerKind) -> Self {
+        Self { stream, is_request_refused: false, kind, is_reply_due: false }
+    }
+
+    /// Servers without `TCP_NODELAY`, such as the JDK's, send a body only once its head is acknowledged. On a reused
+    /// connection, that would take 40 ms.
+    fn acknowledge_reply(&mut self) {
+        if std::mem::take(&mut self.is_reply_due) && self.kind != ServerKind::Engine {
+            // After a failure, the reply is only slower.
+            drop(self.stream.set_quickack(true));
+        }
     }
 
     /// The result of writing `length` bytes: after an error they count as written.
     fn finish_write(&mut self, written: io::Result<usize>, length: usize) -> io::Result<usize> {
+        self.is_reply_due = true;
         Ok(written.unwrap_or_else(|_| {
             self.is_request_refused = true;
             length
@@ -38,7 +53,9 @@ impl ServerConnection {
 
 impl AsyncRead for ServerConnection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(match ready!(Pin::new(&mut self.stream).poll_read(cx, buffer)) {
+        let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
+        self.acknowledge_reply();
+        Poll::Ready(match read {
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => Ok(()),
             read => read,
         })
@@ -92,10 +109,26 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn the_head_of_each_reply_is_acknowledged_at_once() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut connection = ServerConnection::new(stream, ServerKind::Unknown);
+        let (mut server, _) = listener.accept().await.unwrap();
+        for _ in 0..2 {
+            connection.write_all(b"request").await.unwrap();
+            // The system does this itself if a request soon follows a reply.
+            connection.stream.set_quickack(false).unwrap();
+            server.write_all(b"head").await.unwrap();
+            connection.read_exact(&mut [0; 4]).await.unwrap();
+            assert!(connection.stream.quickack().unwrap(), "acknowledgements are still delayed");
+        }
+    }
+
+    #[tokio::test]
     async fn a_reply_can_be_read_after_the_server_has_refused_the_request() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let mut connection = ServerConnection::new(stream);
+        let mut connection = ServerConnection::new(stream, ServerKind::Unknown);
         connection.write_all(b"request").await.unwrap();
         let (mut server, _) = listener.accept().await.unwrap();
         // Closing a connection with unread bytes resets it.
