@@ -186,18 +186,15 @@ impl ObservedObjects {
             let object = self.objects.head(&name, Consistency::Fresh).await?;
             let trigger = trigger.clone().at_depth(depth);
             let is_newer = object.as_ref().map(|object| object.modified_ms >= announcement.announced_ms);
-            let has_put_events = is_observed(objects, name.key.as_str(), ObjectChange::Put);
             match (on, is_newer) {
                 (ObjectChange::Put, Some(true)) => {
                     trigger.confirm(&announcement, &describe(&name, on, object.as_ref())).await?;
                 }
                 // The upload may still be running.
                 (ObjectChange::Put, Some(false) | None) => {}
-                (ObjectChange::Delete, Some(is_newer)) if !is_newer || !has_put_events => {
-                    trigger.withdraw(announcement).await;
-                }
+                (ObjectChange::Delete, Some(false)) => trigger.withdraw(announcement).await,
                 // A newer object hides whether the deletion has happened. It gets its event, and the upload's follows.
-                (ObjectChange::Delete, Some(_) | None) => {
+                (ObjectChange::Delete, Some(true) | None) => {
                     trigger.confirm(&announcement, &describe(&name, on, None)).await?;
                     self.correct_delete_event(&trigger, &name).await;
                 }

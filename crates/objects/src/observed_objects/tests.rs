@@ -23,10 +23,14 @@ fn label(text: &str) -> Label {
 
 /// A function that is started by changes below `in/` of the store `photos.shop`.
 async fn bench() -> Bench {
+    bench_on(&["put", "delete"]).await
+}
+
+async fn bench_on(changes: &[&str]) -> Bench {
     let catalog = FakeStore::new();
     let name = FunctionName::new(label("shop"), label("thumbnail"));
     let spec = FunctionSpec::new(RuntimeKind::Wasm, ArtifactRef { digest: Digest([7; 32]), size: 1 });
-    let trigger = json!({ "objects": { "store": "photos", "prefix": "in/" } });
+    let trigger = json!({ "objects": { "store": "photos", "prefix": "in/", "on": changes } });
     let triggers = [(label("thumbnail"), serde_json::from_value(trigger).unwrap())].into();
     for command in
         [Command::PutFunction { name: name.clone(), spec, expected: None }, Command::SetTriggers { name, triggers }]
@@ -146,7 +150,7 @@ async fn events(bench: &Bench) -> Vec<String> {
 }
 
 async fn recover_for_a_minute(bench: &Bench) {
-    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Put).await.unwrap().remove(0);
+    let trigger = bench.observed.find_triggers(&name("in/a"), ObjectChange::Delete).await.unwrap().remove(0);
     assert!(tokio::time::timeout(Duration::from_secs(60), bench.observed.follow(&trigger)).await.is_err());
 }
 
@@ -177,6 +181,19 @@ async fn a_late_delete_event_is_not_the_last_one_of_an_object_that_exists() {
         }
         assert_eq!(events(&bench).await, ["put", "delete", "put"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_trigger_on_deletions_alone_gets_one_that_an_upload_has_followed() {
+    let bench = bench_on(&["delete"]).await;
+    bench.objects.put(&name("in/a"), photo()).await.unwrap();
+    announce_deletion(&bench.observed, "in/a").await;
+    // The node ends here, before it has told anyone.
+    bench.objects.delete(&name("in/a")).await.unwrap();
+    bench.objects.set_time(u64::MAX);
+    bench.observed.put(&name("in/a"), photo()).await.unwrap();
+    recover_for_a_minute(&bench).await;
+    assert_eq!(events(&bench).await, ["delete"]);
 }
 
 #[tokio::test(start_paused = true)]
