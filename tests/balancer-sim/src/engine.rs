@@ -343,8 +343,9 @@ impl<P: BalancingPolicy> Simulation<'_, P> {
     fn start(&mut self, key: u32) {
         let call = self.calls.get_mut(key);
         call.started = self.cluster.now;
-        let failures = self.scenario.failures;
-        call.has_failed = (call.node as usize) < failures.nodes && self.policy_rng.random_bool(failures.share);
+        let Scenario { failures, lag, .. } = self.scenario;
+        let node = call.node as usize;
+        call.has_failed = node < lag.nodes || (node < failures.nodes && self.policy_rng.random_bool(failures.share));
         let work = if call.has_failed { call.work / 100 } else { call.work };
         let work = work + self.cluster.take_other_work(call.node as usize);
         let service_time = (work as f64 * self.cluster.time_factor(call.node as usize)) as u64;

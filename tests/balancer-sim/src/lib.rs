@@ -4,7 +4,7 @@
 //! Does not know: sockets, tokio, guests.
 pub mod compare; // scenarios x policies -> tables and plots
 mod engine; // the event loop, the simulated cluster
-mod failures; // how many calls go to nodes that fail them
+mod failures; // how many calls go to nodes that fail them or lag
 mod markdown; // tables
 mod plot; // SVG
 pub mod policies; // Onrush's policy and those it is compared with
@@ -16,6 +16,6 @@ pub mod validate; // the simulator against theory
 
 pub use self::{
     engine::{ClusterState, run},
-    scenario::{ArrivalProcess, Failures, Scenario, ServiceDistribution, Slowdown},
+    scenario::{ArrivalProcess, Failures, Lag, Scenario, ServiceDistribution, Slowdown},
     stats::{MeanEstimate, RunStats},
 };

@@ -73,6 +73,15 @@ pub struct Failures {
     pub share: f64,
 }
 
+/// Nodes that have missed the function's version from the start, and quickly refuse its calls as `behind`.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub struct Lag {
+    /// How many nodes, from the first on.
+    pub nodes: usize,
+    /// When gossip tells the gateways, in seconds after the start; `None`: never.
+    pub announced_at: Option<f64>,
+}
+
 /// A cluster, its load, and how long it is observed.
 #[derive(Debug, Clone)]
 pub struct Scenario {
@@ -104,6 +113,8 @@ pub struct Scenario {
     pub slowdown: Option<Slowdown>,
     /// Nodes that fail calls.
     pub failures: Failures,
+    /// Nodes that lag in the catalog.
+    pub lag: Lag,
     /// Measured calls.
     pub calls: u64,
     /// Calls before the measurement begins.
@@ -128,6 +139,7 @@ impl Scenario {
             report_age: 0.0,
             slowdown: None,
             failures: Failures::default(),
+            lag: Lag::default(),
             calls,
             warm_up: calls / 3,
         }

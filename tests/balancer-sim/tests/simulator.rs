@@ -1,7 +1,7 @@
 //! Small versions of what `./x sim` runs in full.
 
 use onrush_balancer_sim::{
-    ArrivalProcess, Failures, Scenario, ServiceDistribution, Slowdown,
+    ArrivalProcess, Failures, Lag, Scenario, ServiceDistribution, Slowdown,
     compare::{p99_ratio_to_shortest_queue, slowdown_response},
     policies::PolicyKind,
     validate::mean_response,
@@ -114,6 +114,21 @@ fn a_node_that_fails_calls_does_not_attract_them() {
         let failed = |policy: PolicyKind| policy.run(&scenario, 1).failed_per_call();
         let (with, without) = (failed(PolicyKind::Onrush), failed(PolicyKind::OnrushWithoutFailures));
         assert!(with < 0.02 && without > 0.1, "{failures:?}: {with}, and {without} without the rule");
+    }
+}
+
+#[test]
+fn a_lagging_node_gets_few_calls_and_none_once_gossip_has_announced_it() {
+    for (nodes, lagging) in [(3, 1), (30, 3)] {
+        let refused = |policy: PolicyKind, announced_at| {
+            let lag = Lag { nodes: lagging, announced_at };
+            let scenario = Scenario { nodes, lag, warm_up: 0, ..Scenario::new(0.5, 50e-3, 40_000) };
+            policy.run(&scenario, 1).failed
+        };
+        let without = refused(PolicyKind::OnrushWithoutFailures, None);
+        let [never, late, at_once] = [None, Some(4.0), Some(0.0)].map(|at| refused(PolicyKind::Onrush, at));
+        assert!(without > 4_000 && never < 800, "{nodes} nodes: {never}, and {without} without the rule");
+        assert!(late < never && at_once == 0, "{nodes} nodes: {never}, {late}, {at_once}");
     }
 }
 

@@ -9,7 +9,10 @@ use onrush_router::{
 };
 
 use super::{BalancingPolicy, CompletedCall};
-use crate::{engine::ClusterState, scenario::Scenario};
+use crate::{
+    engine::ClusterState,
+    scenario::{Lag, Scenario},
+};
 
 /// The router's policy on every gateway.
 #[derive(Debug)]
@@ -21,8 +24,9 @@ pub struct OnrushPolicy {
     gateways: Vec<GatewayState>,
     /// Whether gateways learn how fast nodes are.
     learns_speeds: bool,
-    /// Whether gateways avoid nodes that fail calls.
+    /// Whether gateways avoid nodes that fail calls or lag.
     counts_failures: bool,
+    lag: Lag,
     node_ids: Vec<u64>,
     /// The time of the last choice, in nanoseconds.
     chosen_at: u64,
@@ -74,6 +78,7 @@ impl OnrushPolicy {
             params,
             learns_speeds: true,
             counts_failures: true,
+            lag: scenario.lag,
             node_ids: (0..nodes as u64).collect(),
             chosen_at: 0,
         }
@@ -84,7 +89,7 @@ impl OnrushPolicy {
         Self { learns_speeds: false, ..Self::new(scenario, |_| {}) }
     }
 
-    /// A variant that does not avoid nodes that fail calls.
+    /// A variant that does not avoid nodes that fail calls or lag.
     pub fn without_failures(scenario: &Scenario) -> Self {
         Self { counts_failures: false, ..Self::new(scenario, |_| {}) }
     }
@@ -97,7 +102,8 @@ impl OnrushPolicy {
         let Some(failures) = failures else { return };
         let worker = call.node as u64;
         let trial = trials.iter().position(|trial| *trial == (call.node, call.completed_at - call.latency));
-        let failure = call.has_failed.then_some(Failure::Error);
+        let failure =
+            call.has_failed.then_some(if call.node < self.lag.nodes { Failure::Behind } else { Failure::Error });
         let finished = FinishedCall { worker, failure, is_trial: trial.is_some(), now: call.completed_at / 1_000 };
         failures.record(finished, &self.node_ids, self.params.backoff);
         if let Some(trial) = trial {
@@ -110,7 +116,12 @@ impl OnrushPolicy {
 impl<'a> GatewayView<'a> {
     fn new(policy: &'a OnrushPolicy, gateway: usize, cluster: &'a ClusterState) -> Self {
         let failures = policy.gateways[gateway].failures.iter();
-        let avoided = failures.flat_map(|failures| failures.avoided(cluster.now / 1_000)).collect();
+        let mut avoided: Vec<_> = failures.flat_map(|failures| failures.avoided(cluster.now / 1_000)).collect();
+        if policy.counts_failures && policy.lag.announced_at.is_some_and(|at| cluster.now as f64 >= at * 1e9) {
+            let lagging = 0..policy.lag.nodes as u64;
+            avoided.retain(|failing| !lagging.contains(&failing.worker));
+            avoided.extend(lagging.map(|worker| AvoidedNode { worker, share: 1.0, cannot_run: true }));
+        }
         Self { policy, gateway, cluster, avoided }
     }
 
