@@ -57,6 +57,8 @@ help() {
                                           deterministic simulation of whole clusters, from seeds
                       nodes [SCENARIO... | list | all] [--rounds N] [--calls N] [--call-rate N]
                                           real nodes with process, network, disk and clock faults; needs root
+                      nodes links [CASE... | --list] [--binary FILE] [--jobs N]
+                                          one broken link at a time, between each pair of roles; needs root
                       workers [BINARY]    3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
                       routes [--binary FILE] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
@@ -205,6 +207,7 @@ wpt() {
 chaos() {
   local mode=${1:-seeds}
   (($#)) && shift
+  [[ $mode != nodes || ${1:-} != links ]] || mode="nodes links"
   setup_host
   case $mode in
     # The optimised build takes minutes, but each seed then a third of the time.
@@ -215,6 +218,11 @@ chaos() {
       need_packages "to inject network, disk and clock faults" iproute2 util-linux libfaketime strace
       build_binaries onrush onrush-chaos
       exec "$target/debug/onrush-chaos" --binary "$target/debug/onrush" --logs "$target/chaos" "$@"
+      ;;
+    "nodes links")
+      need_packages "to break links between nodes" iproute2 nftables python3 util-linux
+      [[ " $* " =~ \ (--binary|--list|--help|-h)\  ]] || cargo build --release --locked -p onrush
+      exec python3 -B "$root/tests/links/run.py" --binary "$target/release/onrush" --logs "$target/chaos/links" "${@:2}"
       ;;
     workers)
       (($#)) || cargo build --release --locked -p onrush
