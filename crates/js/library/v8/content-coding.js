@@ -40,6 +40,7 @@ function createDecoder(reader, format) {
     const actual = format === "deflate" && (first[0] & 0x0f) !== 8 ? "deflate-raw" : format;
     const unread = [first];
     const all = { read: async () => unread.pop() ?? (await reader.read()), cancel: reader.cancel };
+    if (format === "gzip") return gunzip(all);
     const encoded = /** @type {ReadableStream} */ (streamChunks(() => all));
     return readStream(() => encoded.pipeThrough(new DecompressionStream(/** @type {CompressionFormat} */ (actual))));
   };
@@ -51,5 +52,37 @@ function createDecoder(reader, format) {
       return await (await decoded).read();
     },
     cancel: (reason) => reader.cancel(reason),
+  };
+}
+
+/**
+ * A body may have several members, which `DecompressionStream` must refuse.
+ * @param {ChunkReader} reader
+ * @returns {ChunkReader}
+ */
+function gunzip(reader) {
+  const process = Reflect.get(globalThis, "process");
+  const decoder = process.getBuiltinModule("node:zlib").createGunzip();
+  async function* readAll() {
+    for (let chunk = await reader.read(); chunk !== null; chunk = await reader.read()) yield chunk;
+  }
+  // A failure of either side reaches the reader of `decoded`.
+  process.getBuiltinModule("node:stream").pipeline(readAll, decoder, () => {});
+  const decoded = decoder[Symbol.asyncIterator]();
+  return {
+    async read() {
+      try {
+        const { done, value } = await decoded.next();
+        // Node's buffers share their memory.
+        return done ? null : new Uint8Array(value);
+      } catch (error) {
+        const isOfZlib = error instanceof Error && `${Reflect.get(error, "code")}`.startsWith("Z_");
+        throw isOfZlib ? new TypeError(`invalid gzip data: ${error.message}`) : error;
+      }
+    },
+    cancel(reason) {
+      reader.cancel(reason);
+      decoder.destroy();
+    },
   };
 }

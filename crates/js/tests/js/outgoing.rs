@@ -193,10 +193,13 @@ async fn unusual_codings_and_redirects_give_the_same_results(engine: ScriptEngin
     let origin = format!("http://{}", listener.local_addr().unwrap());
     let source = format!(
         "export default async ({{ url }}) =>
-           new Response(await (await fetch('{origin}' + new URL(url).pathname)).text())"
+           new Response(await (await fetch('{origin}' + new URL(url).pathname)).text().catch((error) => error.name))"
     );
     let function = fixture_with_egress(&origin).using(engine).deploy(&source).await;
     tokio::spawn(async move {
+        // The time in its header looks like the start of another member.
+        let member = b"\x1f\x8b\x08\x00\x1f\x8b\x00\x00\x02\x03\xcb\xcf\x06\x00\x47\xdd\xdc\x79\x02\x00\x00\x00";
+        let members = member.repeat(2);
         loop {
             let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
             let mut lines = BufReader::new(reader).lines();
@@ -204,6 +207,8 @@ async fn unusual_codings_and_redirects_give_the_same_results(engine: ScriptEngin
             while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
             let (head, body): (&str, &[u8]) = match line.split(' ').nth(1).unwrap() {
                 "/empty" => ("200 OK\r\ncontent-encoding: gzip", b""),
+                "/members" => ("200 OK\r\ncontent-encoding: gzip", &members),
+                "/cut" => ("200 OK\r\ncontent-encoding: gzip", &members[..members.len() - 3]),
                 "/raw" => ("200 OK\r\ncontent-encoding: deflate", b"\xcb\xcf\x06\x00"),
                 "/zlib" => ("200 OK\r\ncontent-encoding: deflate", b"\x78\x9c\xcb\xcf\x06\x00\x01\x4b\x00\xdb"),
                 "/moved" => ("302 Found\r\nlocation: /grün", b""),
@@ -213,7 +218,14 @@ async fn unusual_codings_and_redirects_give_the_same_results(engine: ScriptEngin
             writer.write_all(&[head.as_bytes(), body].concat()).await.unwrap();
         }
     });
-    for (path, text) in [("/empty", ""), ("/raw", "ok"), ("/zlib", "ok"), ("/moved", "/gr%C3%BCn")] {
+    for (path, text) in [
+        ("/empty", ""),
+        ("/members", "okok"),
+        ("/cut", "TypeError"),
+        ("/raw", "ok"),
+        ("/zlib", "ok"),
+        ("/moved", "/gr%C3%BCn"),
+    ] {
         assert_eq!(function.text(path).await, text, "{path}");
     }
 }

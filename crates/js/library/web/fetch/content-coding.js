@@ -12,6 +12,9 @@ const MAX_LAYERS = 2;
 /** Deflate expands by up to 1,032 times, so this keeps a decoded chunk near 4 MiB. */
 const MAX_INPUT_BYTES = 4 << 10;
 
+/** The first bytes of each member of a gzip body. */
+const GZIP_MAGIC = [0x1f, 0x8b];
+
 /**
  * Offers only codings that can be decoded, also if the headers come from a browser's request.
  * @param {HeaderList} list
@@ -59,23 +62,50 @@ function createDecoder(reader, coding) {
       }
       if (input === null) return null;
 
-      decode ??= host.newCodec(formatOf(coding, input[0]), false);
-      const slice = input.subarray(0, MAX_INPUT_BYTES);
-      input = input.subarray(MAX_INPUT_BYTES);
+      decode ??= coding === "deflate" ? createInflater(input[0]) : createGunzipper();
+      const slice = cutAtMember(input.subarray(0, MAX_INPUT_BYTES));
+      input = input.subarray(slice.length);
       return decode(slice, false);
     },
     cancel: (reason) => reader.cancel(reason),
   };
 }
 
-/**
- * @param {string} coding
- * @param {number} firstByte
- */
-function formatOf(coding, firstByte) {
-  if (coding !== "deflate") return "gzip";
+/** @param {number} firstByte */
+function createInflater(firstByte) {
   // Some servers omit zlib's header, whose first byte names the method 8.
-  return (firstByte & 0x0f) === 8 ? "deflate" : "deflate-raw";
+  return host.newCodec((firstByte & 0x0f) === 8 ? "deflate" : "deflate-raw", false);
+}
+
+/**
+ * A body may have several members, but a codec refuses any byte after its first one, as `DecompressionStream` must.
+ * @returns {ReturnType<typeof host.newCodec>} Takes the slices of `cutAtMember`.
+ */
+function createGunzipper() {
+  let decode = host.newCodec("gzip", false);
+  return (slice, isLast) => {
+    try {
+      return decode(slice, isLast);
+    } catch (error) {
+      if (slice.length !== 1) throw error;
+      // This throws unless the member is complete and has the right checksum.
+      const rest = decode(new Uint8Array(0), true);
+      decode = host.newCodec("gzip", false);
+      decode(slice, false);
+      return rest;
+    }
+  };
+}
+
+/**
+ * The start of the input, such that a byte that may begin a member of gzip is a slice of its own.
+ * @param {Uint8Array} input
+ */
+function cutAtMember(input) {
+  const [first, second] = GZIP_MAGIC;
+  let at = input.indexOf(first);
+  while (at >= 0 && (input[at + 1] ?? second) !== second) at = input.indexOf(first, at + 1);
+  return at < 0 ? input : input.subarray(0, Math.max(at, 1));
 }
 
 /** @param {string} header */
