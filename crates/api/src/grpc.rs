@@ -4,6 +4,7 @@ mod aliases;
 mod apps;
 mod async_calls;
 mod cluster;
+pub(crate) mod deadline; // ends a request at its `grpc-timeout`
 mod functions;
 mod health;
 mod invocations;

@@ -64,7 +64,12 @@ fn build_router(api: Arc<Api>, grpc: Routes) -> Router {
 async fn guard_request(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let check_site = |request| cross_site::refuse_other_sites(&api, request, next);
     let authenticate = |request| access::authenticate(&api, request, check_site);
-    audit::record_refusals(&api, request, authenticate).await
+    let timeout = grpc::deadline::read_timeout(request.headers());
+    let reply = audit::record_refusals(&api, request, authenticate);
+    match timeout {
+        Some(timeout) => Box::pin(grpc::deadline::reply_within(timeout, reply)).await,
+        None => reply.await,
+    }
 }
 
 /// axum adds the `Allow` header.
