@@ -45,6 +45,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use self::change::Change;
+pub use self::deploy::refuse_engine_change;
 pub(crate) use self::{
     apps::{ReleaseChange, ReleaseMigrations, ReleaseOptions, ReleaseRequest, Released},
     async_calls::CallPage,
@@ -223,6 +224,11 @@ pub(crate) fn acquire_permit(permits: &Arc<Semaphore>, kind: &str) -> Result<Own
 fn lost_outcome(error: &tokio::task::JoinError) -> ApiError {
     tracing::error!(%error, "a change ended without an outcome");
     ApiError::new(Code::OutcomeUnknown, "the change ended without an outcome; check whether it took effect")
+}
+
+/// Whether this is the picture component, which runs in each namespace without being in the catalog.
+fn is_built_in(function: &FunctionName) -> bool {
+    function.name.as_str() == onrush_pictures::COMPONENT_NAME
 }
 
 fn no_function(name: &FunctionName) -> ApiError {

@@ -123,6 +123,8 @@ pub struct FakeControl {
     pub checks: Mutex<VecDeque<NodeHealth>>,
     /// Nodes that have not applied the latest changes.
     pub behind: Mutex<Vec<NodeId>>,
+    /// The revisions for which the API has waited on all nodes.
+    pub awaited: Mutex<Vec<Revision>>,
     /// Isolation layers that the node lacks.
     pub lacks: Mutex<Vec<IsolationLayer>>,
 }
@@ -135,6 +137,7 @@ impl FakeControl {
             draining: Mutex::default(),
             checks: Mutex::default(),
             behind: Mutex::default(),
+            awaited: Mutex::default(),
             lacks: Mutex::default(),
         })
     }
@@ -190,7 +193,8 @@ impl NodeControl for FakeControl {
         Ok(())
     }
 
-    async fn laggards(&self, _revision: Revision, _timeout: Duration) -> Vec<NodeId> {
+    async fn laggards(&self, revision: Revision, _timeout: Duration) -> Vec<NodeId> {
+        locked(&self.awaited).push(revision);
         locked(&self.behind).clone()
     }
 

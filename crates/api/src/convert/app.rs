@@ -1,6 +1,9 @@
 //! Conversions of applications, their releases and certificates.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use onrush_acme::CertificateStatus;
 use onrush_catalog::{App, AppRelease, ReleaseContent, ReleaseRoute};
@@ -19,11 +22,16 @@ use crate::{
 
 pub(crate) fn release_request(wire: v1::ReleaseAppRequest) -> Result<ReleaseRequest, ApiError> {
     let mut content = ReleaseContent::default();
+    let mut named_engines = BTreeSet::new();
     for v1::ReleaseFunction { name, spec, triggers } in wire.functions {
         let namespace = wire.namespace.clone();
         let set =
             triggers_request(v1::SetTriggersRequest { namespace, function: name, triggers, ..Default::default() })?;
-        let spec = spec_from_wire(spec.ok_or_else(|| missing("spec"))?)?;
+        let spec = spec.ok_or_else(|| missing("spec"))?;
+        if !spec.engine.is_empty() {
+            named_engines.insert(set.function.name.clone());
+        }
+        let spec = spec_from_wire(spec)?;
         insert_once(&mut content.functions, "function", set.function.name.clone(), spec)?;
         if !set.triggers.is_empty() {
             content.bindings.triggers.insert(set.function.name, set.triggers);
@@ -50,6 +58,7 @@ pub(crate) fn release_request(wire: v1::ReleaseAppRequest) -> Result<ReleaseRequ
         namespace: namespace(&wire.namespace)?,
         app: (!wire.app.is_empty()).then(|| field("app", &wire.app)).transpose()?,
         content,
+        named_engines,
         migrations,
         commit: wire.commit,
         prune: wire.prune,

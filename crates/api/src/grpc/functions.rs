@@ -128,10 +128,12 @@ impl Functions for GrpcService {
 }
 
 fn deploy_request(request: DeployRequest) -> Result<operations::DeployRequest, ApiError> {
+    let is_engine_named = request.spec.as_ref().is_some_and(|spec| !spec.engine.is_empty());
     Ok(operations::DeployRequest {
         name: parse::function_name(&request.namespace, &request.name)?,
         spec: spec_message::spec_from_wire(request.spec.ok_or_else(|| convert::missing("spec"))?)?,
         expected: request.expected_revision.map(Revision),
+        is_engine_named,
         request: parse::request_id(&request.request_id)?,
     })
 }

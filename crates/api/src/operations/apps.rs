@@ -6,7 +6,7 @@ mod lost_guards; // the paths that a removed route would open (pure)
 mod reply; // the state that a release has made (pure)
 mod safeguards; // what a rollback restores; refusals and warnings beyond those of the catalog
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytesize::ByteSize;
 use futures::future::try_join_all;
@@ -29,7 +29,7 @@ use self::{
 use super::{
     Change, DeployRequest, MigrationNames, Progress,
     databases::add_applied,
-    deploy::{apply_file_rules, needs_before_release, reuse_parts},
+    deploy::{apply_file_rules, check_default_engine, needs_before_release, reuse_parts},
 };
 use crate::{
     Api, ApiError, Operation,
@@ -45,6 +45,8 @@ pub(crate) struct ReleaseRequest {
     pub(crate) namespace: Label,
     pub(crate) app: Option<Label>,
     pub(crate) content: ReleaseContent,
+    /// The functions whose engine the client has named.
+    pub(crate) named_engines: BTreeSet<Label>,
     pub(crate) migrations: ReleaseMigrations,
     pub(crate) commit: String,
     pub(crate) prune: bool,
@@ -77,7 +79,8 @@ impl Api {
         progress: Progress,
     ) -> Result<Released, ApiError> {
         let change = identify_release(&request);
-        let ReleaseRequest { namespace, app, mut content, migrations, commit, prune, expected, options } = request;
+        let ReleaseRequest { namespace, app, mut content, named_engines, migrations, commit, prune, expected, options } =
+            request;
         let subject = format!("{namespace}/{}", app.as_ref().map_or("*", Label::as_str));
         audit::about(AuditedChange::new("release", subject, Some(options.request)));
         self.allow(Some(&namespace), Operation::ChangeFunction)?;
@@ -98,7 +101,11 @@ impl Api {
 
         let mut specs = Vec::new();
         for (name, spec) in &mut content.functions {
-            specs.push((FunctionName::new(namespace.clone(), name.clone()), spec));
+            let function = FunctionName::new(namespace.clone(), name.clone());
+            if !named_engines.contains(name) {
+                check_default_engine(&catalog, &function, spec)?;
+            }
+            specs.push((function, spec));
         }
         if options.is_dry_run {
             for (name, spec) in specs {
@@ -371,7 +378,8 @@ impl Api {
         for (name, spec) in &mut plan.content.functions {
             let name = FunctionName::new(plan.namespace.clone(), name.clone());
             let progress = progress.of_function(&name);
-            let mut deploy = DeployRequest { name, spec: spec.clone(), expected: None, request };
+            let mut deploy =
+                DeployRequest { name, spec: spec.clone(), expected: None, is_engine_named: false, request };
             let prepared = async {
                 self.warn_if_unconfined(&deploy.spec, &progress);
                 if plan.origin.restores.is_none() {
@@ -424,7 +432,7 @@ impl ReleasePreview {
 
 /// A request for a release, by what its client has sent.
 fn identify_release(request: &ReleaseRequest) -> Change {
-    let ReleaseRequest { namespace, app, content, migrations, commit, prune, expected, options } = request;
+    let ReleaseRequest { namespace, app, content, migrations, commit, prune, expected, options, .. } = request;
     let plan = ReleasePlan {
         namespace: namespace.clone(),
         app: app.clone(),

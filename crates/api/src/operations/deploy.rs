@@ -9,6 +9,7 @@
 
 mod before_release; // the command of a new version
 mod copies; // code is on a majority of the voters at its commit
+mod engine_change; // a live script keeps its engine unless another is named
 pub(super) mod file_rules; // which programs get a read-only package
 mod parts; // the parts of large code and of large sites
 mod progress; // the steps that users see
@@ -24,10 +25,14 @@ use self::before_release::PendingCommands;
 pub(crate) use self::progress::{STEP_BUFFER, Step};
 pub use self::{
     before_release::BEFORE_RELEASE_STEP,
+    engine_change::refuse_engine_change,
     progress::{ERROR_STEP, Progress, WARNING_STEP},
     trial::{TrialDeclined, TrialJob, TrialReport},
 };
-pub(super) use self::{before_release::needs_before_release, file_rules::apply_file_rules, parts::reuse_parts};
+pub(super) use self::{
+    before_release::needs_before_release, engine_change::check_default_engine, file_rules::apply_file_rules,
+    parts::reuse_parts,
+};
 use super::{Change, apps::check_rollback};
 use crate::{
     Api, ApiError, Operation,
@@ -43,6 +48,8 @@ pub struct DeployRequest {
     pub spec: FunctionSpec,
     /// Refuses if the function has changed since this revision; 0 stands for a missing function.
     pub expected: Option<Revision>,
+    /// Whether the client has named the engine of a script, which may then differ from the live one.
+    pub is_engine_named: bool,
     /// The id of the request; a repeated request returns the first outcome.
     pub request: RequestId,
 }
@@ -135,6 +142,9 @@ impl Api {
 
         let is_retained = |function: &Arc<Function>| function.versions.values().any(|it| it.spec == deploy.spec);
         let is_rollback = deploy.expected.is_some() && known.is_some_and(is_retained);
+        if !deploy.is_engine_named && !is_rollback {
+            check_default_engine(catalog, &deploy.name, &deploy.spec)?;
+        }
         let has_command = !is_rollback && needs_before_release(catalog, deploy);
         let is_live = known.is_some_and(|known| known.latest.spec == deploy.spec);
         if !has_command && !is_live {
@@ -226,9 +236,15 @@ impl Api {
             format!("{who} {} {lack} {layer}: {}", nodes.join(", "), layer.how_to_enable())
         });
         let each: Vec<_> = each.collect();
+        // The level `available` needs namespaces too.
+        let levels = if lacking.contains_key(&IsolationLayer::Namespaces) {
+            "--process-isolation none. Docker forbids namespaces by default; with Onrush's docker-compose.yml, run \
+             `ONRUSH_ISOLATION=none docker-compose up -d`"
+        } else {
+            "--process-isolation available, which does without what is missing, or --process-isolation none"
+        };
         Err(ApiError::bad_request(format!(
-            "{setting} needs isolation; {}. If the code is your own, start every node with \
-             --process-isolation available, which does without what is missing, or --process-isolation none",
+            "{setting} needs isolation; {}. If the code is your own, start every node with {levels}",
             each.join("; ")
         )))
     }

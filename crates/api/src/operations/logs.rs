@@ -4,7 +4,7 @@ use futures::{Stream, StreamExt as _};
 use onrush_catalog::{LogLineStream, LogQuery};
 use onrush_types::{CodedError, FunctionName, InvocationId, LogLine, VersionNumber};
 
-use super::{acquire_permit, no_function};
+use super::{acquire_permit, is_built_in, no_function};
 use crate::{Api, ApiError, Operation};
 
 /// Number of existing lines per node, unless the request says otherwise.
@@ -21,8 +21,10 @@ impl Api {
         self.allow(Some(&function.namespace), Operation::ReadLogs)?;
         let catalog = self.catalog(false).await?;
         // The log of a removed function stays until it expires.
-        let is_built_in = function.name.as_str() == onrush_pictures::COMPONENT_NAME;
-        if !is_built_in && !catalog.functions.contains_key(function) && !catalog.retired.contains_key(function) {
+        if !is_built_in(function)
+            && !catalog.functions.contains_key(function)
+            && !catalog.retired.contains_key(function)
+        {
             return Err(no_function(function));
         }
         let permit = acquire_permit(&self.log_readers, "log readers")?;

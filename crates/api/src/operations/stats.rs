@@ -208,7 +208,7 @@ impl StatsReader {
         for load in loads.filter(|load| self.access.includes(&load.name.namespace)) {
             usages.entry(&load.name).or_default().add(&load.usage);
             // Calls are counted when they end, and none may have yet. Those of the picture component never are.
-            if load.usage.running > 0 || load.name.name.as_str() == onrush_pictures::COMPONENT_NAME {
+            if load.usage.running > 0 || super::is_built_in(&load.name) {
                 functions.entry(&load.name).or_default();
             }
         }

@@ -240,7 +240,9 @@ impl DeployDocument {
     /// The request that the document stands for.
     pub(super) fn into_request(self, namespace: &str, name: &str) -> Result<DeployRequest, ApiError> {
         let artifact = ArtifactRef { digest: parse::field("digest", &self.digest)?, size: self.size };
-        let mut spec = self.settings().into_spec(parse::runtime(&self.runtime)?, artifact);
+        let settings = self.settings();
+        let is_engine_named = settings.engine.is_some();
+        let mut spec = settings.into_spec(parse::runtime(&self.runtime)?, artifact);
         spec.process.image = self.image.map(Box::new);
         spec.process.dependencies = self.dependencies;
         spec.assets = self.assets.or(spec.assets);
@@ -248,6 +250,7 @@ impl DeployDocument {
             name: parse::function_name(namespace, name)?,
             spec,
             expected: self.expected_revision.map(Revision),
+            is_engine_named,
             request: parse::request_id(&self.request_id)?,
         })
     }

@@ -19,7 +19,6 @@ use std::path::{Path, PathBuf};
 
 use onrush_api::{
     operations::{BEFORE_RELEASE_STEP, ERROR_STEP, WARNING_STEP},
-    spec_to_wire,
     views::{DeployedView, NotReadyView, RouteSetView},
 };
 use onrush_js_bundle::{BundleRules, is_script};
@@ -34,7 +33,7 @@ use serde::Serialize;
 
 use self::{
     code::{CodeSource, FunctionToDeploy, SourceCache},
-    engine_change::refuse_engine_change,
+    engine_change::check_chosen_engine,
     script::{ScriptTarget, find_script_target},
     unbound_variables::describe_unbound_variables,
     uncalled_handlers::find_uncalled_handlers,
@@ -92,9 +91,7 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
             FunctionToDeploy::read(context, name, source, assets, settings, &mut SourceCache::default()).await?;
         warn_of_script(&function, None);
         let client = context.connect().await?;
-        if bundle.engine.is_none() {
-            refuse_engine_change(&client, &function).await?;
-        }
+        check_chosen_engine(&client, &function).await?;
         let deployed = deploy_functions(context, &client, vec![function]).await?;
         return print_result(context, deployed, Vec::new(), true);
     }
@@ -174,9 +171,7 @@ pub(super) async fn deploy_manifest(
 
     let client = context.connect().await?;
     for function in &functions {
-        if manifest.functions.get(&function.name.name).is_some_and(|stated| stated.engine.is_none()) {
-            refuse_engine_change(&client, function).await?;
-        }
+        check_chosen_engine(&client, function).await?;
     }
     worker_secrets::bind_secrets(context, &client, manifest, &mut functions, flags.replace).await?;
     release::run(context, &client, manifest, functions, name, flags).await
@@ -224,7 +219,7 @@ async fn deploy_functions(
         warn_of_ineffective_settings(function);
         let progress = ProgressReporter::new(context.format);
         function.upload(client, &progress, &mut Vec::new()).await?;
-        let deployed = deploy(client, &function.name, spec_to_wire(&function.spec), None, &progress).await?;
+        let deployed = deploy(client, &function.name, function.to_wire(), None, &progress).await?;
         drop(progress);
         if context.format == OutputFormat::Table {
             report(client, &function.name, &deployed).await?;

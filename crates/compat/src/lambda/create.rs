@@ -68,7 +68,13 @@ pub(super) async fn create(api: &Arc<Api>, request: &LambdaRequest) -> LambdaRes
     if named.name != name.name.as_str() {
         changes.insert(annotation_key("FunctionName"), Some(named.name.clone()));
     }
-    let deploy = DeployRequest { name: name.clone(), spec, expected: Some(Revision(0)), request: request_id };
+    let deploy = DeployRequest {
+        name: name.clone(),
+        spec,
+        expected: Some(Revision(0)),
+        is_engine_named: false,
+        request: request_id,
+    };
     let deployed = api.deploy(deploy, Progress::default()).await.map_err(|error| match to_lambda_error(error) {
         LambdaError { kind: ErrorKind::ResourceConflict, .. } => exists(),
         other => other,
@@ -124,6 +130,7 @@ pub(super) async fn redeploy(
         name: function.name.clone(),
         spec,
         expected: Some(function.changed),
+        is_engine_named: false,
         request: request.change_id(DEPLOY),
     };
     let deployed = api.deploy(deploy, Progress::default()).await.map_err(|error| match to_lambda_error(error) {

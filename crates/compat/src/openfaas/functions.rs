@@ -63,7 +63,7 @@ pub(super) async fn update(State(api): State<Arc<Api>>, request: Request) -> Res
 async fn deploy_function(api: &Arc<Api>, name: FunctionName, deployment: &Deployment) -> Result<(), ApiError> {
     api.allow(Some(&name.namespace), Operation::ChangeFunction)?;
     let spec = deployment.spec(api).await?;
-    let request = DeployRequest { name, spec, expected: None, request: RequestId::new() };
+    let request = DeployRequest { name, spec, expected: None, is_engine_named: false, request: RequestId::new() };
     api.deploy(request, Progress::default()).await.map(drop)
 }
 
@@ -105,7 +105,13 @@ pub(super) async fn scale(
     let mut spec = function.latest.spec.clone();
     if spec.runtime == RuntimeKind::Process && spec.process.warm != replicas {
         spec.process.warm = replicas;
-        let request = DeployRequest { name, spec, expected: Some(function.changed), request: RequestId::new() };
+        let request = DeployRequest {
+            name,
+            spec,
+            expected: Some(function.changed),
+            is_engine_named: false,
+            request: RequestId::new(),
+        };
         api.deploy(request, Progress::default()).await?;
     }
     Ok(StatusCode::ACCEPTED)

@@ -57,7 +57,8 @@ fn route(path: &str, request: RequestId) -> RouteRequest {
 }
 
 async fn deploy(bench: &Bench, code: &'static str, request: RequestId) -> Result<Deployed, ApiError> {
-    let deploy = DeployRequest { name: web(), spec: spec(bench, code), expected: None, request };
+    let deploy =
+        DeployRequest { name: web(), spec: spec(bench, code), expected: None, is_engine_named: false, request };
     bench.api.deploy(deploy, Progress::default()).await
 }
 
@@ -70,6 +71,7 @@ async fn release(bench: &Bench, code: &'static str, request: RequestId) -> Resul
         namespace: label("shop"),
         app: Some(label("store")),
         content,
+        named_engines: Default::default(),
         migrations: Default::default(),
         commit: String::new(),
         prune: false,
@@ -149,7 +151,8 @@ async fn a_repeated_deploy_returns_its_own_version() {
         let first = deploy(&bench, "one", id).await.unwrap();
         deploy(&bench, "two", RequestId::new()).await.unwrap();
         let again = deploy(&bench, "one", id).await.unwrap();
-        assert_eq!((&again.function.latest, again.function.changed), (&first.function.latest, first.revision));
+        assert_eq!(again.function.latest, first.function.latest, "the reply has the version of another deploy");
+        assert_eq!(again.function.changed, first.revision);
 
         commit(&bench, remove()).await;
         let again = deploy(&bench, "one", id).await.map(|again| again.function).map_err(|error| error.code);
@@ -226,7 +229,7 @@ async fn an_id_with_another_request_is_refused() {
         set_secret("old", deploy_id).await.err(),
         set_secret("new", secret_id).await.err(),
     ] {
-        assert!(refusal.as_ref().is_some_and(|it| it.message.contains("another change")), "{refusal:?}");
+        assert!(refusal.as_ref().is_some_and(|it| it.message.contains("another change")), "accepted: {refusal:?}");
     }
     assert_eq!(revision(&bench), before);
 }

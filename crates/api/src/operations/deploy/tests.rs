@@ -13,6 +13,7 @@ fn request_for(artifact: ArtifactRef) -> DeployRequest {
         name: FunctionName::new("default".parse().unwrap(), "hello".parse().unwrap()),
         spec: FunctionSpec::new(RuntimeKind::Wasm, artifact),
         expected: None,
+        is_engine_named: false,
         request: RequestId::new(),
     }
 }
@@ -96,6 +97,10 @@ async fn functions_that_can_never_run_are_refused() {
     bench.control.lacks.lock().unwrap().extend([IsolationLayer::Landlock, IsolationLayer::Cgroups]);
     let why = refused(&bench, process.clone(), Code::BadRequest).await;
     assert!(why.contains("the node node-1 lacks landlock") && why.contains("Delegate=yes"), "{why}");
+    assert!(why.contains("--process-isolation available"), "{why}");
+    bench.control.lacks.lock().unwrap().push(IsolationLayer::Namespaces);
+    let why = refused(&bench, process.clone(), Code::BadRequest).await;
+    assert!(why.contains("--process-isolation none") && !why.contains("available"), "{why}");
     let mut script = request_for(artifact);
     (script.spec.runtime, script.spec.engine) = (RuntimeKind::Js, onrush_types::ScriptEngine::V8);
     assert!(refused(&bench, script, Code::BadRequest).await.contains("engine: \"v8\" needs isolation"));

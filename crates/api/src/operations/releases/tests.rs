@@ -20,7 +20,8 @@ async fn deployed(versions: u64) -> Bench {
     for number in 1..=versions {
         let mut spec = FunctionSpec::new(RuntimeKind::Wasm, bench.artifacts.add(b"component"));
         spec.environment.insert("N".to_owned(), number.to_string());
-        let request = DeployRequest { name: hello(), spec, expected: None, request: RequestId::new() };
+        let request =
+            DeployRequest { name: hello(), spec, expected: None, is_engine_named: false, request: RequestId::new() };
         bench.api.deploy(request, Progress::default()).await.unwrap();
     }
     bench
@@ -30,6 +31,13 @@ async fn set_target(bench: &Bench, target: &str) -> SetAliasOutcome {
     let target = target.parse().unwrap();
     let request = AliasRequest { name: live(), target, annotations: None, expected: None, request: RequestId::new() };
     bench.api.set_alias(request).await.unwrap()
+}
+
+#[tokio::test]
+async fn the_reply_to_a_change_of_an_alias_waits_for_the_live_nodes() {
+    let bench = deployed(1).await;
+    let set = set_target(&bench, "1").await;
+    assert_eq!(bench.control.awaited.lock().unwrap().last(), Some(&set.revision));
 }
 
 #[tokio::test]

@@ -141,6 +141,7 @@ async fn a_function_stays_idempotent_while_a_filter_needs_it() {
         name: hello(),
         spec: FunctionSpec::new(RuntimeKind::Wasm, artifact),
         expected: None,
+        is_engine_named: false,
         request: RequestId::new(),
     };
     let refused = bench.api.deploy(deploy.clone(), Progress::default()).await.unwrap_err();

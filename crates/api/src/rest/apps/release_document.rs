@@ -1,6 +1,6 @@
 //! A release as JSON. Its parts are the documents of the requests that set them one by one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use onrush_catalog::{ReleaseContent, ReleaseRoute};
 use onrush_filters::check_route;
@@ -86,11 +86,15 @@ struct DatabaseDocument {
 impl ReleaseDocument {
     pub(super) fn into_request(self, namespace: &str) -> Result<ReleaseRequest, ApiError> {
         let mut content = ReleaseContent::default();
+        let mut named_engines = BTreeSet::new();
         for (name, function) in self.functions {
             let about = |error: ApiError| ApiError::new(error.code, format!("functions.{name}: {}", error.message));
             refuse_own_options(function.expected_revision, &function.request_id).map_err(about)?;
-            let spec = function.into_request(namespace, name.as_str()).map_err(about)?.spec;
-            content.functions.insert(name, spec);
+            let deploy = function.into_request(namespace, name.as_str()).map_err(about)?;
+            if deploy.is_engine_named {
+                named_engines.insert(name.clone());
+            }
+            content.functions.insert(name, deploy.spec);
         }
         for (name, route) in self.routes {
             let about = |error: ApiError| ApiError::new(error.code, format!("routes.{name}: {}", error.message));
@@ -119,6 +123,7 @@ impl ReleaseDocument {
             namespace: parse::namespace(namespace)?,
             app: self.app,
             content,
+            named_engines,
             migrations,
             commit: self.commit,
             prune: self.prune,

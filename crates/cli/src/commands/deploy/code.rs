@@ -87,6 +87,8 @@ fn pack_code(key: &SourceKey, command: &str) -> Result<LocalArtifact, CliError> 
 pub(super) struct FunctionToDeploy {
     pub(super) name: FunctionName,
     pub(super) spec: FunctionSpec,
+    /// Whether the user has named the engine.
+    pub(super) is_engine_named: bool,
     files: Vec<LocalArtifact>,
     image: Option<LocalImage>,
     site: Option<PackedSite>,
@@ -129,13 +131,22 @@ impl FunctionToDeploy {
         let mut function = match &site {
             Some(site) if code.is_none() => {
                 let spec = settings.into_spec(RuntimeKind::Static, site.archive);
-                Self { name, spec, files: Vec::new(), image: None, site: None }
+                Self { name, spec, is_engine_named: false, files: Vec::new(), image: None, site: None }
             }
             _ => Box::pin(Self::read_code(context, name, source, settings, cache)).await?,
         };
         function.spec.assets = site.as_ref().map(|site| site.archive);
         function.site = site;
         Ok(function)
+    }
+
+    /// The spec for a request. It names the default engine only if the user has.
+    pub(super) fn to_wire(&self) -> onrush_proto::v1::FunctionSpec {
+        let mut wire = onrush_api::spec_to_wire(&self.spec);
+        if self.is_engine_named {
+            wire.engine = self.spec.engine.to_string();
+        }
+        wire
     }
 
     async fn read_code(
@@ -163,7 +174,7 @@ impl FunctionToDeploy {
                 let mut spec = settings.into_spec(RuntimeKind::Process, image.source.image.config);
                 spec.process.http |= !uses_runtime_api && !image.source.config.uses_runtime_api();
                 spec.process.image = Some(Box::new(image.source.image.clone()));
-                Ok(Self { name, spec, files: Vec::new(), image: Some(image), site: None })
+                Ok(Self { name, spec, is_engine_named: false, files: Vec::new(), image: Some(image), site: None })
             }
         }
     }
@@ -185,12 +196,19 @@ impl FunctionToDeploy {
                 code
             }
         };
+        let is_engine_named = settings.engine.is_some();
         if let Some(why) = &code.why_v8 {
             output::print_note(format_args!("note: {name} runs on the engine v8, because {why}"));
             settings.engine = Some(code.engine);
         }
-        let mut function =
-            Self { name, spec: settings.into_spec(runtime, code.id), files: vec![code], image: None, site: None };
+        let mut function = Self {
+            name,
+            spec: settings.into_spec(runtime, code.id),
+            is_engine_named,
+            files: vec![code],
+            image: None,
+            site: None,
+        };
         if runtime.managed().is_none() {
             return Ok(function);
         }

@@ -1,15 +1,15 @@
-//! The engines differ in what a script can observe, so an import must not move a live function from one to the other.
+//! An import must not move a live function to `v8`. The node cannot refuse that, because the request names the engine.
 
+use onrush_api::operations::refuse_engine_change;
 use onrush_proto::v1::DescribeRequest;
-use onrush_types::{Code, RuntimeKind, ScriptEngine};
+use onrush_types::RuntimeKind;
 
 use super::FunctionToDeploy;
 use crate::{client::ApiClient, error::CliError};
 
-/// For a function whose settings name no engine.
-pub(super) async fn refuse_engine_change(client: &ApiClient, function: &FunctionToDeploy) -> Result<(), CliError> {
+pub(super) async fn check_chosen_engine(client: &ApiClient, function: &FunctionToDeploy) -> Result<(), CliError> {
     let FunctionToDeploy { name, spec, .. } = function;
-    if spec.runtime != RuntimeKind::Js {
+    if function.is_engine_named || spec.engine.is_snapshot() {
         return Ok(());
     }
     let request = DescribeRequest { namespace: name.namespace.to_string(), name: name.name.to_string(), fresh: true };
@@ -19,15 +19,6 @@ pub(super) async fn refuse_engine_change(client: &ApiClient, function: &Function
         reply => reply?.into_inner().latest.and_then(|latest| latest.spec),
     };
     let Some(live) = live.filter(|live| live.runtime == RuntimeKind::Js.name()) else { return Ok(()) };
-    let old = live.engine.parse::<ScriptEngine>().unwrap_or_default();
-    let new = spec.engine;
-    if old == new {
-        return Ok(());
-    }
-
-    let why = format!(
-        "{name} runs on the engine {old}, and this deploy would move it to {new}. Calls share module variables only \
-         on v8. Name the engine that you want: engine = \"{new}\" (or --engine {new}), or {old}"
-    );
-    Err(CliError::new(Code::Conflict, why))
+    refuse_engine_change(name, live.engine.parse().unwrap_or_default(), spec.engine)
+        .map_err(|refusal| CliError::new(refusal.code, refusal.message))
 }

@@ -5,10 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use onrush_api::{
-    spec_to_wire,
-    views::{DeployedView, ReleaseView, RouteSetView},
-};
+use onrush_api::views::{DeployedView, ReleaseView, RouteSetView};
 use onrush_project::manifest::{Manifest, ManifestTrigger};
 use onrush_proto::v1::{
     App, ListAppsRequest, ReleaseAppRequest, ReleaseChange, ReleaseDatabase, ReleaseDone, ReleaseEvent,
@@ -203,7 +200,7 @@ fn build_request(
         };
         let own = manifest.triggers.iter().filter(|trigger| trigger.function == function.name.name);
         let triggers = own.map(define).collect::<Result<_, _>>()?;
-        Ok(ReleaseFunction { name: function.name.name.to_string(), spec: Some(spec_to_wire(&function.spec)), triggers })
+        Ok(ReleaseFunction { name: function.name.name.to_string(), spec: Some(function.to_wire()), triggers })
     };
     let routes = manifest.routes.iter().filter(|route| only.is_none_or(|only| route.spec.function.as_str() == only));
     let routes =

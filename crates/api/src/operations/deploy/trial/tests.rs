@@ -63,7 +63,7 @@ async fn deploy_through(roles: &str, workers: Vec<Trial>) -> Result<Vec<String>,
 
     let name = FunctionName::new("shop".parse().unwrap(), "web".parse().unwrap());
     let spec = FunctionSpec::new(RuntimeKind::Process, bench.artifacts.add(b"package"));
-    let request = DeployRequest { name, spec, expected: None, request: RequestId::new() };
+    let request = DeployRequest { name, spec, expected: None, is_engine_named: false, request: RequestId::new() };
     let (sender, mut steps) = mpsc::channel(64);
     let deployed = Api::new(Config::default(), parts).deploy(request, Progress::new(sender)).await;
     assert_eq!(bench.store.watch().borrow().functions.len(), usize::from(deployed.is_ok()));
