@@ -91,7 +91,7 @@ async fn calls_and_runs_are_restored_and_wait_for_their_release() {
     let script = r#""$0" backup - --api "$1" | "$0" restore - --data-dir "$2" --name n1 --insecure"#;
     let said = process::run("sh".as_ref(), &["-c", script, EXE, &gateway.api(), text(restored.members[0].dir())]).await;
     let said = said.success();
-    assert!(said.contains("1 calls, 1 runs") && said.contains("`onrush queue release`"), "{said}");
+    assert!(said.contains("1 call, 1 run ") && said.contains("`onrush queue release`"), "{said}");
     original.members[0].kill().await;
 
     restored.start_all().await;

@@ -120,10 +120,7 @@ async fn one_node_that_is_left_becomes_a_new_cluster() {
     let elsewhere = cluster.root().join("elsewhere");
     std::fs::rename(&code, &elsewhere).unwrap();
     let report = process::run(EXE.as_ref(), &["recover", "--data-dir", &dir]).await;
-    assert!(
-        report.stderr.contains("2 artifacts are not on this node, of the functions echo.default, hello"),
-        "{report:?}"
-    );
+    assert!(report.stderr.contains("this node lacks 2 artifacts, of the functions echo.default, hello"), "{report:?}");
     std::fs::rename(&elsewhere, &code).unwrap();
     let report = process::run(EXE.as_ref(), &["recover", "--data-dir", &dir]).await.success();
     assert!(["2 functions", "log ends at ", "--yes"].iter().all(|text| report.contains(text)), "{report}");

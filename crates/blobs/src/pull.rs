@@ -174,9 +174,10 @@ async fn open_source(
         (BlobSource::BackingStore, None) => return Err(ArtifactError::Missing(artifact.digest)),
     };
     let response = timeout(state.config.idle, state.links.peers.pull(node, artifact.digest)).await;
-    let (offered, bytes) =
-        response.map_err(|_| ArtifactError::Unavailable(format!("node {node} does not respond")))??;
+    let (offered, bytes) = response
+        .map_err(|_| ArtifactError::Unavailable(format!("node {} does not respond", state.name_of(node))))??;
     if offered != artifact {
+        let node = state.name_of(node);
         return Err(ArtifactError::Rejected(format!("node {node} sends {offered:?} instead of {artifact:?}")));
     }
     Ok(bytes)

@@ -225,8 +225,8 @@ impl<'a> BlobCopies<'a> {
 
     fn too_few_copies(&self, placement: &Placement) -> ArtifactError {
         let describe = |member: &Member| match self.nodes.get(&member.id)? {
-            CopyState::Sending => Some(format!("node {} (no response in time)", member.id)),
-            CopyState::Failing(error) => Some(format!("node {} ({error})", member.id)),
+            CopyState::Sending => Some(format!("node {} (no response in time)", self.state.name_of(member.id))),
+            CopyState::Failing(error) => Some(format!("node {} ({error})", self.state.name_of(member.id))),
             CopyState::Stored => None,
         };
         let missing: Vec<_> = placement.storage().filter_map(describe).collect();

@@ -120,6 +120,11 @@ impl StoreState {
         self.pull_table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The name of a node for messages, or its id if the catalog lacks it.
+    pub(crate) fn name_of(&self, node: NodeId) -> String {
+        self.links.catalog.borrow().nodes.get(&node).map_or_else(|| node.to_string(), |record| record.name.to_string())
+    }
+
     /// Which nodes should hold which blobs, by what is known now.
     pub(crate) fn placement(&self) -> Placement {
         let mut tracker = self.members.lock().unwrap_or_else(PoisonError::into_inner);
@@ -178,7 +183,8 @@ impl StoreState {
         Arc::clone(&self.read_slots).try_acquire_owned().map_err(|_| {
             let limit = self.config.max_reads;
             let noun = self.content.noun();
-            ArtifactError::Unavailable(format!("node {} already sends {limit} {noun}s; try again", self.links.me))
+            let node = self.name_of(self.links.me);
+            ArtifactError::Unavailable(format!("node {node} already sends {limit} {noun}s; try again"))
         })
     }
 }
@@ -298,7 +304,8 @@ impl LocalArtifactStore {
         let state = &self.state;
         let _permit = state.upload_slots.try_acquire().map_err(|_| {
             let limit = state.config.max_uploads;
-            ArtifactError::Unavailable(format!("node {} already receives {limit} uploads; try again", state.links.me))
+            let node = state.name_of(state.links.me);
+            ArtifactError::Unavailable(format!("node {node} already receives {limit} uploads; try again"))
         })?;
         let progress = watch::Sender::default();
         receive_blob(state, bytes, expected, &progress).await

@@ -101,6 +101,12 @@ pub(crate) fn format_time(ms: u64) -> String {
     humantime::format_rfc3339_millis(SystemTime::UNIX_EPOCH + Duration::from_millis(ms)).to_string()
 }
 
+/// A number with a noun whose plural ends in `s`, such as `1 object` or `2 objects`.
+pub(crate) fn format_count(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
 /// A number of bytes, such as `79.6 KiB`.
 pub(crate) fn format_bytes(count: u64) -> String {
     bytesize::ByteSize(count).to_string()
@@ -109,6 +115,11 @@ pub(crate) fn format_bytes(count: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_one_has_the_singular() {
+        assert_eq!([0, 1, 11].map(|count| format_count(count, "object")), ["0 objects", "1 object", "11 objects"]);
+    }
 
     #[test]
     fn columns_are_aligned_and_empty_cells_have_a_dash() {

@@ -19,8 +19,8 @@ impl Api {
     /// What depends on a node now.
     pub(crate) async fn check_node(&self, node: &str) -> Result<NodeHealth, ApiError> {
         self.allow(None, Operation::ManageNodes)?;
-        let node = find_node(&*self.catalog(false).await?, node)?.id;
-        self.node_health(node).await.ok_or_else(|| ApiError::new(Code::NotFound, format!("node {node} was removed")))
+        let id = find_node(&*self.catalog(false).await?, node)?.id;
+        self.node_health(id).await.ok_or_else(|| ApiError::new(Code::NotFound, format!("node {node} was removed")))
     }
 
     async fn node_health(&self, node: NodeId) -> Option<NodeHealth> {

@@ -316,13 +316,13 @@ async fn without_a_majority_the_error_names_the_missing_voters() {
     let fixture = Fixture::new(Config::default()).await;
     let artifact = fixture.put(b"hello").await.unwrap();
     let error = fixture.store.secure(artifact, Duration::from_secs(3)).await.unwrap_err().to_string();
-    assert!(error.contains("1 of 3") && error.contains("node 2 (node 2 is down)"), "{error}");
+    assert!(error.contains("1 of 3") && error.contains("node node-2 (node 2 is down)"), "{error}");
     // This node is no longer a member, so its copy does not count.
     fixture.set_alive(&[2, 3, 4]);
     fixture.voters.send_replace(Arc::new([2, 3, 4].map(NodeId).into()));
     fixture.add_peer(2);
     let error = fixture.store.secure(artifact, Duration::from_secs(3)).await.unwrap_err().to_string();
-    assert!(error.contains("1 of 3") && error.contains("node 3") && !error.contains("node 2 "), "{error}");
+    assert!(error.contains("1 of 3") && error.contains("node node-3") && !error.contains("node node-2 "), "{error}");
     fixture.voters.send_replace(Arc::default());
     assert_matches!(fixture.store.secure(artifact, TIMEOUT).await, Err(ArtifactError::Unavailable(_)));
 }

@@ -161,9 +161,12 @@ async fn release(context: &CommandContext) -> Result<(), CliError> {
     }
 }
 
-fn describe_held(held: &HeldWork) -> String {
+pub(super) fn describe_held(held: &HeldWork) -> String {
     let HeldWork { calls, runs, triggers, more } = held;
-    format!("{}{calls} calls, {runs} runs and {triggers} triggers", if *more { "at least " } else { "" })
+    let calls = output::format_count(calls, "call");
+    let runs = output::format_count(runs, "run");
+    let triggers = output::format_count(triggers, "trigger");
+    format!("{}{calls}, {runs} and {triggers}", if *more { "at least " } else { "" })
 }
 
 fn print_calls(context: &CommandContext, calls: Vec<AsyncCall>, has_more: bool, none: &str) -> Result<(), CliError> {
@@ -364,7 +367,11 @@ fn describe_letter(call: &AsyncCall) -> String {
         format!("{}  {}.{}", call.id, call.function, call.namespace),
         format!("  reason    {}", call.reason),
         format!("  accepted  {}", format_time(call.accepted_ms)),
-        format!("  ended     {} after {} attempts", format_time(call.ended_ms.unwrap_or_default()), call.attempts),
+        format!(
+            "  ended     {} after {}",
+            format_time(call.ended_ms.unwrap_or_default()),
+            output::format_count(call.attempts, "attempt")
+        ),
         format!("  answer    {answer}"),
     ];
     if !call.url.is_empty() {
@@ -438,9 +445,12 @@ async fn print_change(
     if context.format == OutputFormat::Json {
         return output::print_json(&total);
     }
-    output::print_line(format_args!("{} dead letters {done}", total.changed))?;
+    output::print_line(format_args!("{} {done}", output::format_count(total.changed, "dead letter")))?;
     if total.skipped > 0 {
-        output::print_note(format_args!("{} others were kept, because their request has expired", total.skipped));
+        output::print_note(format_args!(
+            "kept {} whose request has expired",
+            output::format_count(total.skipped, "dead letter")
+        ));
     }
     if total.more {
         output::print_note("there are more: repeat the command once these have begun");

@@ -129,13 +129,15 @@ fn describe(
         return serde_json::to_string_pretty(&document).map_err(|error| CliError::internal(error.to_string()));
     }
 
-    let mut parts = vec!["the catalog".to_owned(), format!("{artifacts} artifacts"), "all keys".to_owned()];
+    let mut parts = vec!["the catalog".to_owned(), output::format_count(artifacts, "artifact"), "all keys".to_owned()];
     if manifest.has_calls {
         parts.push("all asynchronous calls and workflows".to_owned());
     }
     match manifest.coverage {
-        ObjectCoverage::Content => parts.push(format!("{} objects", manifest.objects)),
-        ObjectCoverage::Names => parts.push(format!("the names of {} objects", manifest.objects)),
+        ObjectCoverage::Content => parts.push(output::format_count(manifest.objects, "object")),
+        ObjectCoverage::Names => {
+            parts.push(format!("the names of {}", output::format_count(manifest.objects, "object")))
+        }
         ObjectCoverage::Nothing => {}
     }
     let keys = match manifest.key_id {

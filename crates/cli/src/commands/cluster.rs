@@ -22,8 +22,9 @@ pub(super) async fn cluster(context: &CommandContext, command: ClusterCommand) -
             match context.format {
                 OutputFormat::Json => output::print_json(&json!({ "key": reply.key, "secrets": reply.secrets })),
                 OutputFormat::Table => output::print_line(format_args!(
-                    "all live nodes use the new key {}; {} secrets were encrypted again",
-                    reply.key, reply.secrets
+                    "all live nodes use the new key {}; encrypted {} again",
+                    reply.key,
+                    output::format_count(reply.secrets, "secret")
                 )),
             }
         }

@@ -60,16 +60,17 @@ fn collect_warnings(recovery: &Recovery, missing: &MissingArtifacts, missing_obj
     if !missing.artifacts.is_empty() {
         let functions: Vec<_> = missing.functions.iter().map(ToString::to_string).collect();
         warnings.push(format!(
-            "{} artifacts are not on this node, of the functions {}. Name the other survivors with --from, or deploy \
+            "this node lacks {}, of the functions {}. Name the other survivors with --from, or deploy \
              the code again",
-            missing.artifacts.len(),
+            output::format_count(missing.artifacts.len(), "artifact"),
             output::join_names(&functions)
         ));
     }
     if missing_objects > 0 {
         warnings.push(format!(
-            "the content of {missing_objects} objects is not on this node. Unless it is in an S3 bucket, name the \
-             other survivors with --from"
+            "the content of {} is not on this node. Unless it is in an S3 bucket, name the other survivors \
+             with --from",
+            output::format_count(missing_objects, "object")
         ));
     }
     warnings
@@ -119,10 +120,10 @@ fn own_log_end(recovery: &Recovery) -> Option<[u64; 3]> {
 fn describe_candidate(recovery: &Recovery) -> String {
     let NodeIdentity { name, cluster, .. } = recovery.identity();
     format!(
-        "node {name} of cluster {cluster} would continue with {} functions; its own catalog log ends at {}. Any \
+        "node {name} of cluster {cluster} would continue with {}; its own catalog log ends at {}. Any \
          survivor may lack the latest writes of a group, so name all others with --from: each group is taken from the \
          highest position. With --yes, this node becomes the only member of a new cluster",
-        recovery.catalog().functions.len(),
+        output::format_count(recovery.catalog().functions.len(), "function"),
         format_position(own_log_end(recovery).unwrap_or_default())
     )
 }
@@ -193,11 +194,11 @@ pub(super) fn describe_new_cluster(node: &RecoveredNode, data_dir: &Path) -> Str
         format!(". Once it is ready, the new tokens are in {dir}/admin-token and {dir}/join-token")
     };
     format!(
-        "node {} is the first one of the new cluster {}, with {} functions. Start it, and let other nodes join with \
+        "node {} is the first one of the new cluster {}, with {}. Start it, and let other nodes join with \
          empty data directories{}",
         node.identity.name,
         node.identity.cluster,
-        node.catalog.functions.len(),
+        output::format_count(node.catalog.functions.len(), "function"),
         if is_private { new_tokens() } else { String::new() }
     )
 }

@@ -171,9 +171,11 @@ fn print_report(report: &RestoreReport, manifest: &BackupManifest, data_dir: &Pa
     output::print_line(describe_new_cluster(node, data_dir))?;
     if !held.is_empty() {
         output::print_line(format_args!(
-            "{} calls, {} runs and {} triggers from the backup wait, because the old cluster may still be running \
+            "{}, {} and {} from the backup wait, because the old cluster may still be running \
              them. Once it has stopped, start them with `{RELEASE}`",
-            held.calls, held.runs, held.triggers
+            output::format_count(held.calls, "call"),
+            output::format_count(held.runs, "run"),
+            output::format_count(held.triggers, "trigger")
         ))?;
     }
     if let Some(original) = original.filter(|_| manifest.has_s3) {

@@ -191,7 +191,9 @@ async fn cancel_all(context: &CommandContext, name: &str, state: &str) -> Result
     }
     match context.format {
         OutputFormat::Json => output::print_json(&cancelled.into_iter().map(WorkflowRunView::from).collect::<Vec<_>>()),
-        OutputFormat::Table => output::print_line(format_args!("cancelled {} runs of {name}", cancelled.len())),
+        OutputFormat::Table => {
+            output::print_line(format_args!("cancelled {} of {name}", output::format_count(cancelled.len(), "run")))
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 use futures::future::join_all;
 use http::{Request, header::DATE};
 use onrush_api::views::{CertificateView, NodeView, StatusView};
-use onrush_proto::v1::{DescribeHeldRequest, HeldWork};
+use onrush_proto::v1::DescribeHeldRequest;
 use onrush_types::STALL_WARNING;
 use reqwest::Body;
 use tokio::time::timeout;
@@ -16,8 +16,9 @@ use tokio::time::timeout;
 use super::{Finding, limits};
 use crate::{
     client::{ApiClient, ConnectionOptions},
+    commands::async_calls::describe_held,
     error::CliError,
-    output::join_names,
+    output::{format_count, join_names},
 };
 
 /// How long a node may take to answer.
@@ -138,10 +139,9 @@ fn check_certificate(certificate: &CertificateView) -> Option<Finding> {
 /// Work from a backup that was never released. Nothing is reported if the token may not ask.
 async fn check_held_work(connection: &ConnectionOptions) -> Option<Finding> {
     let held = connection.connect().await.ok()?.calls().describe_held(DescribeHeldRequest {}).await.ok()?;
-    let HeldWork { calls, runs, triggers, more } = held.into_inner();
-    (calls + runs + triggers > 0).then(|| {
-        let at_least = if more { "at least " } else { "" };
-        let found = format!("{at_least}{calls} calls, {runs} runs and {triggers} triggers from a backup are held");
+    let held = held.into_inner();
+    (held.calls + held.runs + held.triggers > 0).then(|| {
+        let found = format!("{} from a backup are held", describe_held(&held));
         Finding::note("restore", found, "Once the old cluster has stopped: onrush queue release")
     })
 }
@@ -152,7 +152,7 @@ fn check_data(status: &StatusView) -> Vec<Finding> {
     let name_of = |id: u64| status.nodes.iter().find(|node| node.id == id).map(|node| node.name.clone());
     for group in status.groups.iter().filter(|group| group.quorum) {
         let leader = group.leader.and_then(name_of).unwrap_or_else(|| "an unknown node".to_owned());
-        let found = format!("led by {leader}, {} voters, lag {}", group.voters.len(), group.lag);
+        let found = format!("led by {leader}, {}, lag {}", format_count(group.voters.len(), "voter"), group.lag);
         findings.push(if group.lag > MAX_LAG {
             Finding::note(&group.name, found, "A voter is catching up, or its disk is slow")
         } else {
@@ -301,7 +301,7 @@ mod tests {
             v1::StatusReply { quorum: true, nodes: vec![needed, ahead], groups: vec![keys], ..Default::default() };
         status.objects_missing_copies = Some(4);
         let found = lines(&check_data(&status.clone().into()));
-        assert_eq!(found[0], "ok    keys            led by n1, 1 voters, lag 0");
+        assert_eq!(found[0], "ok    keys            led by n1, 1 voter, lag 0");
         assert!(found[1].starts_with("wrong copies          4 objects"), "{found:?}");
         assert!(found[2].contains("may not be stopped: keys: only voter"), "{found:?}");
         assert!(found[3].starts_with("wrong n2              its clock is 2h ahead"), "{found:?}");

@@ -13,7 +13,7 @@ use super::{
     routes::{LatestRoutes, TABLES, describe_routes, route_tables},
     tables::{function_lines, node_lines, sort_functions, summary_lines},
 };
-use crate::args::SortKey;
+use crate::{args::SortKey, output};
 
 /// Lines beside those of nodes and functions: the summary, two empty lines, the head of the functions and the keys.
 const OTHER_LINES: usize = 6;
@@ -111,7 +111,7 @@ impl TopScreen {
         let hidden = self.stats.nodes.len().saturating_sub((height / 3).max(3));
         let shown = nodes.len() - hidden;
         lines.extend(with_styled_head(nodes.into_iter().take(shown), head));
-        lines.push(if hidden > 0 { Line::from(format!("{hidden} more nodes")) } else { Line::default() });
+        lines.push(if hidden > 0 { Line::from(output::format_count(hidden, "more node")) } else { Line::default() });
 
         let functions = function_lines(&self.stats.functions);
         let room = height.saturating_sub(OTHER_LINES + shown);
