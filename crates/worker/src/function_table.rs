@@ -116,20 +116,47 @@ impl NamespaceState {
 
 /// The number of calls that hold a permit.
 #[derive(Debug, Default)]
-pub(crate) struct RunningCalls(AtomicUsize);
+pub(crate) struct RunningCalls {
+    count: AtomicUsize,
+    /// The permits that other workers have borrowed, or wait for.
+    loans: AtomicUsize,
+    /// This node's share of the cap that the newest of them has named.
+    lent_share: AtomicUsize,
+}
+
+/// Keeps a function within the cap of a borrower until it is dropped. This node's own versions may have a higher one.
+pub(crate) struct LoanGuard(Arc<RunningCalls>);
+
+impl LoanGuard {
+    pub(crate) fn new(running: &Arc<RunningCalls>, share: usize) -> Self {
+        running.lent_share.store(share, Ordering::SeqCst);
+        running.loans.fetch_add(1, Ordering::SeqCst);
+        Self(Arc::clone(running))
+    }
+}
+
+impl Drop for LoanGuard {
+    fn drop(&mut self) {
+        self.0.loans.fetch_sub(1, Ordering::SeqCst);
+    }
+}
 
 impl RunningCalls {
     pub(crate) fn get(&self) -> usize {
-        self.0.load(Ordering::SeqCst)
+        self.count.load(Ordering::SeqCst)
+    }
+
+    fn loan_limit(&self) -> usize {
+        if self.loans.load(Ordering::SeqCst) > 0 { self.lent_share.load(Ordering::SeqCst) } else { usize::MAX }
     }
 
     fn try_increment(&self, limit: usize) -> bool {
         let change = |calls| (calls < limit).then_some(calls + 1);
-        self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
+        self.count.try_update(Ordering::SeqCst, Ordering::SeqCst, change).is_ok()
     }
 
     fn decrement(&self) {
-        self.0.fetch_sub(1, Ordering::SeqCst);
+        self.count.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -177,9 +204,9 @@ impl FunctionState {
         self.id ^ BACKGROUND_BIT
     }
 
-    /// Permits that the function may hold: the lower of its concurrency cap and its adaptive limit.
+    /// Permits that the function may hold: the lowest of its concurrency cap, its borrowers' and its adaptive limit.
     pub(crate) fn permit_limit(&self) -> usize {
-        self.concurrency_cap.load(Ordering::Relaxed).min(self.adaptive_limit.get())
+        self.concurrency_cap().min(self.running.loan_limit()).min(self.adaptive_limit.get())
     }
 
     /// Without the adaptive limit.

@@ -9,7 +9,9 @@ use onrush_runtime::Permit as _;
 use onrush_types::Code;
 
 use super::Worker;
-use crate::{admission::AdmissionRequest, refusal::deadline_error, version_cache::CachedVersion};
+use crate::{
+    admission::AdmissionRequest, function_table::LoanGuard, refusal::deadline_error, version_cache::CachedVersion,
+};
 
 impl Worker {
     /// `None` if the call runs on this node's own share.
@@ -52,9 +54,11 @@ impl Worker {
 impl LendPermit for Worker {
     async fn lend(&self, request: PermitRequest) -> Result<LentPermit, InvokeError> {
         let function = self.admission.function(&request.function);
+        let share = self.serving_nodes.share_of_cap(request.cap, &request.function);
+        let guard = LoanGuard::new(&function.running, share);
         let mut permit = self.admission.admit(&AdmissionRequest {
             function: if request.is_background { function.background() } else { &function },
-            concurrency_cap: self.serving_nodes.share_of_cap(request.cap, &request.function),
+            concurrency_cap: share,
             body_bytes: 0,
             has_body: false,
             deadline: request.deadline.instant(),
@@ -66,6 +70,7 @@ impl LendPermit for Worker {
         let turn = request.deadline.bound(poll_fn(|cx| permit.poll_compute(cx))).await;
         turn.unwrap_or_else(|_| Err(deadline_error(Reached::NotSent)))?;
         permit.pause();
-        Ok(Box::new(permit))
+        // The guard is dropped first, so that the end of the permit starts all calls that may then run.
+        Ok(Box::new((guard, permit)))
     }
 }

@@ -95,3 +95,22 @@ async fn a_call_stops_waiting_for_a_lender_that_has_died() {
     };
     join(borrower.call(&target, "/"), death).await.0.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lender_with_an_older_version_without_a_cap_lends_no_more_than_its_share() {
+    let Workers { lender, target, .. } = workers(1).await;
+    let uncapped = lender.deploy("f", Limits::default()).await;
+    let request = PermitRequest {
+        lender: target.lender.unwrap(),
+        function: target.function,
+        cap: 1,
+        deadline: Deadline::after(Duration::from_secs(5)),
+        is_background: false,
+    };
+    let first = lender.worker.lend(request.clone()).await.unwrap();
+    let (second, _) = join(lender.worker.lend(request), lender.call(&uncapped, "/")).await;
+    assert!(second.is_err(), "two permits of one are lent");
+
+    drop(first);
+    assert_eq!(seconds_for_calls([(&lender, &uncapped); 2]).await, 1);
+}
