@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::Router;
 use crate::{
+    attempt::is_connect_failure,
     failed_calls::FailedCalls,
     policy::{Failure, FinishedCall, to_micros},
     version_health::describe_failure,
@@ -27,6 +28,8 @@ pub(super) struct SentCall<'a> {
     is_upload: bool,
     /// The worker was asked to refuse the call if it has not prepared the version yet.
     may_be_unready: bool,
+    /// The worker needs a permit from another one.
+    is_borrowing: bool,
     is_trial: bool,
     has_outcome: bool,
 }
@@ -52,6 +55,7 @@ impl<'a> SentCall<'a> {
             is_event: call.event.is_some(),
             is_upload: call.request.body().whole_len().is_none(),
             may_be_unready: call.target.fallback.other_node,
+            is_borrowing: call.target.lender.is_some(),
             is_trial: router.versions.start_trial(version, worker, || router.micros_since_start(started_at)),
             has_outcome: false,
         }
@@ -73,6 +77,8 @@ impl<'a> SentCall<'a> {
             _ if error.is_start_failure() => Failure::CannotStart,
             Code::Behind if !self.may_be_unready => Failure::Behind,
             Code::DeadlineExceeded => Failure::Timeout,
+            // The worker does not reach its lender.
+            Code::Unavailable if self.is_borrowing && !is_connect_failure(error) => Failure::Error,
             code if error.reached == Reached::MaybeRan && code.properties().http >= 500 => Failure::Error,
             // A refusal concerns the load of the node or the request, and a failed connection the whole node.
             _ => return,

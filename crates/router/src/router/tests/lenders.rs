@@ -64,6 +64,20 @@ async fn a_worker_that_has_missed_the_version_lends_as_much_as_its_share() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_worker_that_cannot_reach_its_lender_is_avoided() {
+    let (cluster, holder) = capped_cluster(1, ClusterVersion::NEWEST).await;
+    cluster.node(holder).set(trap());
+    cluster.count_failures(5).await;
+    let borrower = cluster.nodes.iter().find(|node| node.lenders.lock().contains(&Some(holder))).unwrap();
+    let no_answer = InvokeError::refused(Code::Unavailable, "the lender does not answer");
+    borrower.set(Behavior::Fail(no_answer.with_load(LoadReport::default())));
+
+    let failures = cluster.count_failures(50).await;
+    assert!(borrower.calls() <= 5, "{} calls went to the worker without a link", borrower.calls());
+    assert_eq!(failures, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_that_the_holder_refuses_for_load_asks_for_no_loan() {
     let (cluster, holder) = capped_cluster(1, ClusterVersion::NEWEST).await;
     cluster.node(holder).set(overloaded());
