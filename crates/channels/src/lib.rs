@@ -27,7 +27,7 @@ pub use self::{
     event::{Event, EventBatch, EventId, EventKind, MAX_MESSAGE_BYTES},
     event_stream::EventStream,
     name::ChannelName,
-    owner::{ChannelOwner, owner_candidates},
+    owner::{ChannelOwner, discover_owners, owner_candidates},
     peers::{BatchStream, ChannelPeers, NoPeers},
     subscriber::Subscriber,
     websocket::MessageHandler,

@@ -1,17 +1,29 @@
 //! The owner of a channel numbers its events, keeps the recent ones, and sends each once to every gateway that follows.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use onrush_seams::{Entropy as _, OsEntropy};
 use onrush_types::{ClusterView, Code, CodedError, Label, NodeId, NodeInfo, mix_bits, stable_hash};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 
 use crate::{
     BatchStream, ChannelName, Event, EventId,
     retention::{GrowthMeter, HISTORY, LATEST_VALUE_RETENTION, RingTable},
     ring::{Ring, RingReader},
 };
+
+/// How long gossip may take after a start to show the nodes that are alive.
+const DISCOVERY_TIME: Duration = Duration::from_secs(4);
+
+/// Waits until a node that has just started serves, and has heard of the `lasting` members that are alive. Before
+/// that, it would take their channels for its own, and acknowledge events that their subscribers never get.
+pub async fn discover_owners(view: &mut watch::Receiver<Arc<ClusterView>>, lasting: impl Fn() -> Vec<NodeId>) {
+    let is_complete = |view: &Arc<ClusterView>| {
+        view.get(view.me).is_some_and(|me| me.ready) && lasting().into_iter().all(|node| view.is_alive(node))
+    };
+    let _has_found_all = timeout(DISCOVERY_TIME, view.wait_for(is_complete)).await.is_ok();
+}
 
 /// The nodes that may own channels: lasting ones that serve. Others only if there are none.
 pub fn owner_candidates(view: &ClusterView, is_member: impl Fn(NodeId) -> bool) -> Vec<NodeId> {

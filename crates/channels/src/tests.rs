@@ -1,6 +1,7 @@
 //! Several nodes in one process, on paused time.
 
 mod budget;
+mod owners;
 mod sockets;
 
 use std::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_catalog::Catalog;
-use onrush_channels::{Channels, owner_candidates};
+use onrush_channels::{Channels, discover_owners, owner_candidates};
 use onrush_proto::{channels::ChannelClient, peers::PeerChannels};
 use onrush_types::ClusterView;
 use tokio::sync::watch;
@@ -59,6 +59,8 @@ async fn follow_members(
     mut view: watch::Receiver<Arc<ClusterView>>,
     mut catalog: watch::Receiver<Arc<Catalog>>,
 ) {
+    let lasting = || catalog.borrow().nodes.values().filter(|node| !node.roles.ephemeral).map(|node| node.id).collect();
+    discover_owners(&mut view, lasting).await;
     loop {
         let nodes = Arc::clone(&view.borrow_and_update());
         let members = Arc::clone(&catalog.borrow_and_update());
