@@ -184,3 +184,6 @@ impl HostedGroup {
         let _current = self.is_current.subscribe().wait_for(|is_current| *is_current).await.is_ok();
     }
 }
+
+#[cfg(test)]
+mod tests;

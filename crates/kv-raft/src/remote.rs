@@ -76,7 +76,7 @@ impl GroupHost {
 
     /// The other nodes with a replica, the most promising first. A request over a link that drops its packets uses up
     /// its whole time, and the link to the leader is the usual reason why this node's replica does not serve.
-    fn order_replicas(&self, group: GroupId) -> Vec<NodeId> {
+    pub(crate) fn order_replicas(&self, group: GroupId) -> Vec<NodeId> {
         let mut nodes = self.context.other_replicas(group);
         let hosted = self.hosted(group);
         let unreachable = hosted.as_ref().and_then(|hosted| hosted.group.unreachable_leader());

@@ -50,12 +50,12 @@ fn changed_disk_bytes(current: u64, voters: &BTreeSet<NodeId>, view: &ClusterVie
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use onrush_types::{ClusterVersionRange, NodeAddresses, NodeInfo, Roles};
 
     use super::*;
 
-    fn node(id: u64, disk_bytes: u64, disk_low: bool) -> (NodeId, Arc<NodeInfo>) {
+    pub(crate) fn node(id: u64, disk_bytes: u64, disk_low: bool) -> (NodeId, Arc<NodeInfo>) {
         let address = "127.0.0.1:1".parse().unwrap();
         let node = NodeInfo {
             id: NodeId(id),
