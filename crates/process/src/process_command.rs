@@ -69,8 +69,8 @@ fn uses_java(ProcessTemplate { files, spec, .. }: &ProcessTemplate) -> bool {
         || files.image.as_ref().is_some_and(|image| image.has_java)
 }
 
-/// A JVM sizes its heap by its control group, which a sandbox does not show, and it ignores `HTTP_PROXY`. The function's
-/// own options follow these, and so override them. JVMs that lack an option still start.
+/// A JVM sizes its heap by its control group, which a sandbox does not show, and it ignores `HTTP_PROXY`. The
+/// function's own options follow these, and so override them. JVMs that lack an option still start.
 fn set_java_options(command: &mut Command, memory: u64, endpoints: &[EndpointVariable]) {
     let mut options =
         OsString::from(format!("-XX:+IgnoreUnrecognizedVMOptions -XX:MaxRAM={memory} -XX:MaxRAMPercentage=60.0"));

@@ -79,8 +79,7 @@ impl Api {
         progress: Progress,
     ) -> Result<Released, ApiError> {
         let change = identify_release(&request);
-        let ReleaseRequest { namespace, app, mut content, named_engines, migrations, commit, prune, expected, options } =
-            request;
+        let ReleaseRequest { namespace, app, mut content, migrations, commit, prune, expected, options, .. } = request;
         let subject = format!("{namespace}/{}", app.as_ref().map_or("*", Label::as_str));
         audit::about(AuditedChange::new("release", subject, Some(options.request)));
         self.allow(Some(&namespace), Operation::ChangeFunction)?;
@@ -102,7 +101,7 @@ impl Api {
         let mut specs = Vec::new();
         for (name, spec) in &mut content.functions {
             let function = FunctionName::new(namespace.clone(), name.clone());
-            if !named_engines.contains(name) {
+            if !request.named_engines.contains(name) {
                 check_default_engine(&catalog, &function, spec)?;
             }
             specs.push((function, spec));
