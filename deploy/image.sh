@@ -34,8 +34,9 @@ base() {
 # add_notices FOLDER: the notices describe this checkout, and listing its crates takes Cargo.
 add_notices() {
   install -D -m 0644 -t "$1" "$root/LICENSE"
-  if ! python3 "$root/scripts/release/make_notices.py" >"$1/THIRD-PARTY-NOTICES"; then
-    rm "$1/THIRD-PARTY-NOTICES"
+  if ! command -v cargo >/dev/null || ! command -v python3 >/dev/null ||
+    ! python3 "$root/scripts/release/make_notices.py" >"$1/THIRD-PARTY-NOTICES"; then
+    rm -f "$1/THIRD-PARTY-NOTICES"
     say "the image lacks third-party notices, which take Python and Cargo: add them before you distribute it"
   fi
 }

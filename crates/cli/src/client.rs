@@ -1,6 +1,7 @@
 //! The connection to the API of a node, and names of functions and routes as users write them.
 
 mod failover; // the other nodes of a saved context
+mod starting_node; // waits for a node that is starting
 
 use std::{
     path::{Path, PathBuf},

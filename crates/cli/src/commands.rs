@@ -82,6 +82,9 @@ pub(crate) fn run(cli: Cli) -> Result<(), CliError> {
     // With `-o json`, a failure leaves only its JSON document on standard error.
     target.take_if(|_| context.format == OutputFormat::Table).into_iter().for_each(output::print_note);
 
+    if matches!(cli.command, CliCommand::Deploy(_) | CliCommand::Up(_)) {
+        run_client(context.connection.wait_for_start(context.format).map(Ok))?;
+    }
     let claim = namespace_claim::NamespaceClaim::of(&context, &cli)?;
     let claimed = claim.map_or(Ok(()), |claim| run_client(claim.send(&context)));
     claimed.and_then(|()| dispatch(context.clone(), cli.command)).map_err(|error| {

@@ -125,7 +125,7 @@ fn innermost_source(status: &tonic::Status) -> String {
 }
 
 /// The HTTP status of a response that was not gRPC, such as `502 Bad Gateway`. tonic has it only in the message.
-fn http_status(status: &tonic::Status) -> Option<StatusCode> {
+pub(crate) fn http_status(status: &tonic::Status) -> Option<StatusCode> {
     let prefixes = ["while receiving response with status: ", "mapped from HTTP status code "];
     let (_, code) = prefixes.iter().find_map(|prefix| status.message().split_once(prefix))?;
     code.split(' ').next()?.parse().ok()

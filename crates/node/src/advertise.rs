@@ -32,6 +32,8 @@ pub(crate) struct AdvertisedAddresses {
 pub(crate) struct AddressFinder {
     pub(crate) bound: ListenAddresses,
     pub(crate) advertise: Option<String>,
+    /// From `--advertise-gateway`.
+    pub(crate) gateway: Option<SocketAddr>,
     pub(crate) seeds: Vec<String>,
     pub(crate) network: Arc<dyn Network>,
     /// Finds the address from which this machine reaches another one.
@@ -84,7 +86,8 @@ impl AddressFinder {
             Some(host) => join_host_port(host, peer.port()),
             None => peer.to_string(),
         };
-        let addresses = NodeAddresses { gateway: reachable(self.bound.gateway), api: reachable(self.bound.api), peer };
+        let gateway = self.gateway.unwrap_or_else(|| reachable(self.bound.gateway));
+        let addresses = NodeAddresses { gateway, api: reachable(self.bound.api), peer };
         AdvertisedAddresses { addresses, registered_peer, problem }
     }
 

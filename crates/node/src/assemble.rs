@@ -82,6 +82,7 @@ impl Node {
         let finder = AddressFinder {
             bound: addresses,
             advertise: settings.advertise.clone(),
+            gateway: settings.advertise_gateway,
             seeds: settings.seeds.clone(),
             network: Arc::clone(&network),
             route: find_source_address,

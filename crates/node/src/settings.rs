@@ -49,6 +49,8 @@ pub struct RawSettings {
     /// The host or address under which other nodes reach this one. Default: the address in `peer` or, if that is
     /// `0.0.0.0`, the one from which the machine reaches its seeds.
     pub advertise: Option<String>,
+    /// The address of the gateway that clients are told. Default: that of the listener.
+    pub advertise_gateway: Option<String>,
     /// How many nodes vote, for a new cluster: 1, 3, 5 or 7. Default 3.
     pub voters: Option<u8>,
     /// What the node does: `gateway`, `worker`, `control` and `storage`. Default `gateway,worker,control`.
@@ -235,6 +237,8 @@ pub struct Settings {
     pub peer: SocketAddr,
     /// The host or address under which other nodes reach this one.
     pub advertise: Option<String>,
+    /// The address of the gateway that clients are told, if it is not that of the listener.
+    pub advertise_gateway: Option<SocketAddr>,
     /// How many nodes vote, for a new cluster.
     pub voters: u8,
     /// What the node does.

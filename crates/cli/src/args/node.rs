@@ -90,6 +90,10 @@ pub(crate) struct StartArgs {
     /// Host name or address under which other nodes reach this one
     #[arg(long, value_name = "HOST")]
     pub(crate) advertise: Option<String>,
+    /// Address of the gateway that clients are told, if they reach it at another one, such as a container's published
+    /// port
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) advertise_gateway: Option<String>,
     /// Number of voters of a new cluster: 1, 3, 5 or 7 [default: 3]
     #[arg(long, value_name = "N")]
     pub(crate) voters: Option<u8>,

@@ -94,6 +94,7 @@ fn settings_from_flags(args: StartArgs) -> RawSettings {
         api: args.api,
         peer: args.peer,
         advertise: args.advertise,
+        advertise_gateway: args.advertise_gateway,
         voters: args.voters,
         roles: args.roles,
         ephemeral: args.ephemeral.then_some(true),

@@ -64,6 +64,7 @@ pub(crate) fn finder(ip: &str, advertise: Option<&str>, seeds: &[&str], names: &
     AddressFinder {
         bound: ListenAddresses { gateway: listen(1), api: listen(2), peer: listen(3) },
         advertise: advertise.map(str::to_owned),
+        gateway: None,
         seeds: seeds.iter().map(|seed| (*seed).to_owned()).collect(),
         network: Arc::clone(names) as Arc<dyn Network>,
         route: two_interfaces,
@@ -154,6 +155,14 @@ async fn a_node_without_a_way_to_its_seeds_says_so() {
     }
     let alone = AddressFinder { route: no_interface, ..finder("0.0.0.0", None, &[], &debian()) };
     assert_eq!(alone.find(&[], None).await.problem, None, "a node without seeds needs no network");
+}
+
+#[tokio::test]
+async fn a_published_gateway_is_announced_instead_of_the_listener() {
+    let published = "127.0.0.1:8081".parse().unwrap();
+    let finder = AddressFinder { gateway: Some(published), ..finder("0.0.0.0", None, &["node1:7071"], &debian()) };
+    let found = finder.find(&[], None).await.addresses;
+    assert_eq!((found.gateway, found.peer), (published, "10.77.1.2:3".parse().unwrap()));
 }
 
 #[tokio::test]

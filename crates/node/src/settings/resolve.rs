@@ -32,6 +32,8 @@ impl RawSettings {
         let name = problems.check("name", self.name.map(|name| name.parse::<Label>()).transpose());
         let isolation = self.process_isolation.map(|level| level.parse::<Isolation>()).transpose();
         let isolation = problems.check("process-isolation", isolation);
+        let advertise_gateway = self.advertise_gateway.as_deref().map(parse_address).transpose();
+        let advertise_gateway = problems.check("advertise-gateway", advertise_gateway);
 
         let insecure = self.insecure == Some(true);
         let issuer = resolve_issuer(&mut problems, self.access, insecure);
@@ -61,6 +63,8 @@ impl RawSettings {
                 api,
                 peer,
                 advertise: self.advertise,
+                // With the port 0, Docker chooses one, which the node cannot know.
+                advertise_gateway: advertise_gateway.flatten().filter(|address| address.port() != 0),
                 voters: self.voters.unwrap_or(3),
                 roles,
                 zone: self.zone,

@@ -5,7 +5,7 @@ use tracing::warn;
 const PREFIX: &str = "ONRUSH_";
 
 /// The variables that `onrush start` reads.
-pub(super) const NODE_VARIABLES: [&str; 21] = [
+pub(super) const NODE_VARIABLES: [&str; 22] = [
     "ONRUSH_NAME",
     "ONRUSH_DATA_DIR",
     "ONRUSH_SEEDS",
@@ -13,6 +13,7 @@ pub(super) const NODE_VARIABLES: [&str; 21] = [
     "ONRUSH_API_ADDR",
     "ONRUSH_PEER_ADDR",
     "ONRUSH_ADVERTISE",
+    "ONRUSH_ADVERTISE_GATEWAY",
     "ONRUSH_VOTERS",
     "ONRUSH_ROLES",
     "ONRUSH_EPHEMERAL",

@@ -19,7 +19,7 @@ fn problems_of_all_kinds_and_sources_are_reported_together() {
                 [tune.api]\nmax_json = 1\nmax-call-body = '1 page'\n\
                 [tune.objects]\nmax-object = '100GiB'\n";
     let variables = environment(&[("ONRUSH_ROLES", "queen"), ("ONRUSH_VOTERS", "many"), ("ONRUSH_LOG", "verbose")]);
-    let flags = RawSettings { zone: Some("\n".into()), ..valid() };
+    let flags = RawSettings { zone: Some("\n".into()), advertise_gateway: Some("8080".into()), ..valid() };
     let reported = messages(file(text).merge(variables).merge(flags));
     let expected = [
         "node.toml:1: name: ",
@@ -33,6 +33,7 @@ fn problems_of_all_kinds_and_sources_are_reported_together() {
         "ONRUSH_VOTERS: ",
         "ONRUSH_LOG: ",
         "--zone: ",
+        "--advertise-gateway: ",
     ];
     for beginning in expected {
         assert!(reported.iter().any(|message| message.starts_with(beginning)), "{beginning} in {reported:#?}");
