@@ -71,7 +71,9 @@ help() {
                       memory [--binary FILE] [--limit NAME]
                                           ten times each memory limit, from fast and from slow clients
                       websockets [BINARY] the Autobahn test suite against a channel; needs micromamba
-                      compose             a Docker Compose cluster that loses a node
+                      compose [BINARY] [SCENARIO... | list | short | all] [--rounds N]
+                                          the cluster of docker-compose.yml is killed, paused, partitioned and half
+                                          broken under load; needs Docker, and Rust for its clients
                       kubernetes [BINARY] the Helm chart on a real Kubernetes: workers scale, pods are replaced;
                                           needs root and Docker
                       service             the systemd unit: killed, short of memory, stopped; in containers
@@ -213,7 +215,7 @@ chaos() {
     # The optimised build takes minutes, but each seed then a third of the time.
     seeds) exec cargo run --quiet --locked --profile seeds -p onrush-dst -- seeds "$@" ;;
     nodes)
-      [[ $(id -u) == 0 || " $* " =~ \ (list|--help|--compose)\  ]] ||
+      [[ $(id -u) == 0 || " $* " =~ \ (list|--help)\  ]] ||
         die "network and mount namespaces need root: run 'sudo -E ./x chaos nodes', or './x chaos seeds', which does not"
       need_packages "to inject network, disk and clock faults" iproute2 util-linux libfaketime strace
       build_binaries onrush onrush-chaos
@@ -259,7 +261,16 @@ chaos() {
       (($#)) || build_binaries onrush
       exec "$root/tests/checks/websockets.sh" "${1:-$target/debug/onrush}"
       ;;
-    compose) exec "$root/tests/checks/compose.sh" "$@" ;;
+    compose)
+      [[ ${1:-} != --binary ]] || shift
+      if [[ ${1:-} == */* || -f ${1:-} ]]; then
+        build_binaries onrush-chaos
+        cd "$caller_directory"
+        exec "$root/tests/checks/compose.sh" "$@"
+      fi
+      build_binaries onrush onrush-chaos
+      exec "$root/tests/checks/compose.sh" "$target/debug/onrush" "$@"
+      ;;
     kubernetes)
       (($#)) || build_binaries onrush
       exec "$root/tests/checks/kubernetes.sh" "${1:-$target/debug/onrush}"

@@ -146,11 +146,12 @@ start_step "example poster" tests/checks/poster.sh "$target/debug/onrush"
 start_step "systemd unit" tests/checks/unit.sh
 start_step "monitoring files" tests/checks/monitoring.sh "$target/debug/onrush"
 start_step "images as in Docker" tests/checks/containers.sh "$target/debug/onrush"
+start_step "private node in a container" tests/checks/image.sh "$target/debug/onrush"
 wait_for_steps
 unset ONRUSH_CODE_CACHE
 # These need the cores for their bursts.
 step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
-step "compose check" tests/checks/compose.sh "$target/debug/onrush"
+step "compose check" tests/checks/compose.sh "$target/debug/onrush" short
 
 printf '\nwaiting for the lints and the documentation\n'
 wait

@@ -21,9 +21,7 @@ pub(crate) struct ApiClient(reqwest::Client);
 
 impl ApiClient {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        let http = reqwest::Client::builder().timeout(REQUEST_TIMEOUT).connect_timeout(Duration::from_secs(1));
-        // The machine's proxy cannot reach the nodes.
-        Ok(Self(http.no_proxy().build()?))
+        build_http_client(1).map(Self)
     }
 
     /// The underlying HTTP client.
@@ -82,6 +80,13 @@ impl ApiClient {
         let request = self.0.get(format!("{api}/v1/cluster")).timeout(Duration::from_secs(2));
         Ok(request.send().await?.error_for_status()?.json().await?)
     }
+}
+
+/// A client whose timeouts are multiplied by `patience`.
+pub(crate) fn build_http_client(patience: u32) -> anyhow::Result<reqwest::Client> {
+    let http = reqwest::Client::builder().timeout(REQUEST_TIMEOUT * patience);
+    // The machine's proxy cannot reach the nodes.
+    Ok(http.connect_timeout(Duration::from_secs(1) * patience).no_proxy().build()?)
 }
 
 fn route_url(api: &str, name: &str) -> String {

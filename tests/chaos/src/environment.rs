@@ -1,12 +1,17 @@
 //! Where a scenario's nodes run, and the faults that can be injected there.
 
 pub(crate) mod compose;
+mod container_firewall;
 pub(crate) mod namespaces;
 mod star_network;
 mod sync_delay;
 
-use std::{net::IpAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
+use anyhow::bail;
 use async_trait::async_trait;
 
 /// How clients reach a node.
@@ -23,7 +28,7 @@ pub(crate) struct NodeAddress {
 /// A cluster whose nodes can be broken. Nodes are addressed by index. Every method has a time limit of its own.
 #[async_trait]
 pub(crate) trait NodeEnvironment: Send {
-    /// The nodes' addresses, which never change.
+    /// The nodes' addresses, which never change. Those after the voters are only gateways.
     fn addresses(&self) -> Vec<NodeAddress>;
 
     /// An address of this process that nodes reach in spite of network faults.
@@ -54,6 +59,14 @@ pub(crate) trait NodeEnvironment: Send {
             self.drop_packets(other, node).await?;
         }
         Ok(())
+    }
+    /// Silently drops the gossip that reaches a node over UDP.
+    async fn drop_udp(&mut self, _node: usize) -> anyhow::Result<()> {
+        bail!("only containers have a firewall")
+    }
+    /// Silently drops all packets from a server of this process to a node.
+    async fn drop_service(&mut self, _node: usize, _service: SocketAddr) -> anyhow::Result<()> {
+        bail!("only containers have a firewall")
     }
     /// Takes a node's network link down.
     async fn unplug(&mut self, node: usize) -> anyhow::Result<()>;

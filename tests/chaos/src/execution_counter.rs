@@ -55,6 +55,10 @@ impl ExecutionCounter {
         Ok(Self { counts, address, server })
     }
 
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
     /// The path to call a function under, by number: the function reports the call as `first + number`.
     pub(crate) fn call_path(&self, function: &str, first: u64) -> impl Fn(u64) -> String + Send + use<> {
         let start = format!("/function/{function}/fetch?http://{}/", self.address);

@@ -1,4 +1,5 @@
-//! `./x chaos nodes`: injects faults into clusters of real nodes while clients check what the cluster guarantees.
+//! `./x chaos nodes` and `./x chaos compose`: injects faults into clusters of real nodes while clients check what the
+//! cluster guarantees.
 //!
 //! A scenario is data (`scenario`, `scenarios`). An environment runs the nodes and injects the faults. The runner
 //! plays a scenario between two phases without faults, and compares what clients observed with what the cluster has
@@ -8,10 +9,12 @@
 
 mod api_client;
 mod command;
+mod compose_run;
 mod environment;
 mod execution_counter;
 mod growth;
 mod report;
+mod result_table;
 mod runner;
 mod sandbox;
 mod scenario;
@@ -23,22 +26,18 @@ use std::{
     process::ExitCode,
 };
 
-use anyhow::Context as _;
 use clap::Parser;
 
 use crate::{
-    environment::{
-        NodeEnvironment,
-        compose::{self, ComposeCluster},
-        namespaces::NamespaceCluster,
-    },
+    compose_run::ComposeRun,
+    environment::namespaces::NamespaceCluster,
     growth::{GROWTH_SCENARIOS, GrowthScenario},
     report::FaultReport,
-    runner::ScenarioRunner,
+    runner::{PlayOptions, ScenarioRunner},
     scenario::Scenario,
 };
 
-/// Nodes per cluster; all of them vote.
+/// Voters per cluster; all of them are workers too.
 const NODES: usize = 3;
 
 /// Plays fault scenarios on real nodes, each with a network and a disk of its own. Needs root.
@@ -48,18 +47,11 @@ struct ChaosArguments {
     /// `list`, `all`, or names of scenarios.
     #[arg(default_value = "all")]
     scenarios: Vec<String>,
-    /// How often to play each scenario, on the same cluster.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-    rounds: u32,
-    /// Asynchronous calls in each round of the scenario `calls`. A full test has 100,000.
-    #[arg(long, default_value_t = 3_000)]
-    calls: u64,
-    /// How many of them are sent per second. At a higher rate the scenario is shorter, and has fewer faults.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
-    call_rate: u32,
-    /// Use the containers of docker-compose.yml: needs no root, skips scenarios that Docker does not support.
-    #[arg(long)]
-    compose: bool,
+    #[command(flatten)]
+    options: PlayOptions,
+    /// Use the containers of docker-compose.yml, with this image of tests/checks/compose.sh.
+    #[arg(long, hide = true)]
+    image: Option<String>,
     /// The onrush program to test.
     #[arg(long)]
     binary: PathBuf,
@@ -79,6 +71,10 @@ fn main() -> anyhow::Result<ExitCode> {
         let has_passed = tokio::runtime::Runtime::new()?.block_on(play(&arguments, &scenario));
         return Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
+    if let Some(image) = &arguments.image {
+        let run = ComposeRun { image, exe: &arguments.binary, logs: &arguments.logs, options: arguments.options };
+        return tokio::runtime::Runtime::new()?.block_on(run.play(&arguments.scenarios));
+    }
     if arguments.scenarios == ["list"] {
         for scenario in scenarios::ALL_SCENARIOS {
             println!("{:14} {}", scenario.name, scenario.description);
@@ -90,8 +86,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
 
     let is_selected = |scenario: &&GrowthScenario| {
-        (arguments.scenarios == ["all"] && !arguments.compose)
-            || arguments.scenarios.iter().any(|name| name == scenario.name)
+        arguments.scenarios == ["all"] || arguments.scenarios.iter().any(|name| name == scenario.name)
     };
     let growths: Vec<_> = GROWTH_SCENARIOS.iter().filter(is_selected).collect();
     let is_fault = |name: &&String| growths.iter().all(|growth| growth.name != *name);
@@ -105,17 +100,8 @@ fn main() -> anyhow::Result<ExitCode> {
         }
     }
     for scenario in &scenarios {
-        if arguments.compose && !compose::supports(scenario.steps) {
-            println!("{}: skipped, Docker does not support its faults", scenario.name);
-            continue;
-        }
-        let has_passed = if arguments.compose {
-            tokio::runtime::Runtime::new()?.block_on(play(&arguments, scenario))
-        } else {
-            let inside = ["--inside", scenario.name].map(str::to_owned);
-            sandbox::run_in_namespaces(std::env::args().skip(1).chain(inside))?
-        };
-        if !has_passed {
+        let inside = ["--inside", scenario.name].map(str::to_owned);
+        if !sandbox::run_in_namespaces(std::env::args().skip(1).chain(inside))? {
             failed.push(scenario.name);
         }
     }
@@ -127,7 +113,7 @@ fn main() -> anyhow::Result<ExitCode> {
 async fn play_growth(arguments: &ChaosArguments, scenario: &GrowthScenario) -> bool {
     println!("{}: {}", scenario.name, scenario.description);
     let logs = arguments.logs.join(scenario.name);
-    for _ in 0..arguments.rounds {
+    for _ in 0..arguments.options.rounds {
         if let Err(error) = growth::play(scenario, &arguments.binary, &logs).await {
             println!("  FAILED: {error:#}\n  logs of the nodes: {}", logs.display());
             return false;
@@ -153,29 +139,13 @@ async fn play(arguments: &ChaosArguments, scenario: &Scenario) -> bool {
     has_passed
 }
 
-/// Adds the figures of each round to `report`, so that those before an error are kept.
 async fn play_rounds(
     arguments: &ChaosArguments,
     scenario: &Scenario,
     logs: &Path,
     report: &mut FaultReport,
 ) -> anyhow::Result<()> {
-    let environment: Box<dyn NodeEnvironment> = if arguments.compose {
-        Box::new(ComposeCluster::start(&arguments.binary, logs).await?)
-    } else {
-        Box::new(NamespaceCluster::create(&arguments.binary, logs, NODES, scenario).await?)
-    };
-    let mut runner = ScenarioRunner::start(environment, &arguments.binary).await?;
-    for round in 1..=arguments.rounds {
-        let played = match scenario.name == scenarios::DURABLE_CALLS.name {
-            true => runner.play_calls(scenario, arguments.calls, arguments.call_rate).await,
-            false => runner.play(scenario).await,
-        };
-        let round_report = played.with_context(|| format!("round {round}"))?;
-        if arguments.rounds > 1 {
-            println!("round {round} of {}\n{round_report}", arguments.rounds);
-        }
-        report.merge(round_report);
-    }
-    Ok(())
+    let cluster = NamespaceCluster::create(&arguments.binary, logs, NODES, scenario).await?;
+    let mut runner = ScenarioRunner::start(Box::new(cluster), &arguments.binary).await?;
+    runner.play(scenario, arguments.options, report).await
 }

@@ -21,12 +21,16 @@ pub(crate) struct FaultReport {
     /// Successful operations on registers, which were checked for linearizability.
     pub(crate) checked_operations: usize,
     pub(crate) calls: usize,
+    /// Successful calls through a node that is only a gateway.
+    pub(crate) forwarded_calls: usize,
     /// Calls that ran more than once.
     pub(crate) repeated_calls: usize,
     /// Failed calls by error, see [`classify_failure`].
     pub(crate) failed_calls: BTreeMap<String, usize>,
     /// Set in scenarios with asynchronous calls.
     pub(crate) durable_calls: Option<DurableCallsReport>,
+    /// What single steps have measured.
+    pub(crate) notes: Vec<String>,
     /// Descriptions of violated guarantees.
     pub(crate) violations: Vec<String>,
 }
@@ -93,6 +97,7 @@ impl FaultReport {
         self.lost_writes += other.lost_writes;
         self.checked_operations += other.checked_operations;
         self.calls += other.calls;
+        self.forwarded_calls += other.forwarded_calls;
         self.repeated_calls += other.repeated_calls;
         for (error, count) in other.failed_calls {
             *self.failed_calls.entry(error).or_default() += count;
@@ -100,6 +105,7 @@ impl FaultReport {
         if let Some(calls) = other.durable_calls {
             self.durable_calls.get_or_insert_default().merge(calls);
         }
+        self.notes.extend(other.notes);
         self.violations.extend(other.violations);
     }
 }
@@ -135,8 +141,14 @@ impl fmt::Display for FaultReport {
             "  calls: {}, executed more than once: {}, failed: {:?}",
             self.calls, self.repeated_calls, self.failed_calls
         )?;
+        self.notes.iter().try_for_each(|note| write!(f, "\n  {note}"))?;
         write_violations(f)
     }
+}
+
+/// Whether a call has found a gateway that was ready and accepted the connection.
+pub(crate) fn was_sent(call: &Call) -> bool {
+    call.status.is_some() || !(call.body.contains("no gateway") || call.body.contains("ConnectionRefused"))
 }
 
 /// Names the error of a failed call as in `Scenario::allowed_errors`. `interrupted` has the gateways that a fault made

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::NODES;
+
 /// The nodes that a step applies to. Roles are assigned when the scenario begins, and stay for all of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeRole {
@@ -9,17 +11,20 @@ pub(crate) enum NodeRole {
     Leader,
     Follower,
     OtherFollower,
+    /// The node that is only a gateway, in clusters that have one.
+    Gateway,
     All,
 }
 
 impl NodeRole {
     /// The indexes of the nodes with this role, given the leader's.
     pub(crate) fn nodes(self, leader: usize, node_count: usize) -> Vec<usize> {
-        let offset_from_leader = |offset: usize| vec![(leader + offset) % node_count];
+        let offset_from_leader = |offset: usize| vec![(leader + offset) % NODES];
         match self {
             Self::Leader => offset_from_leader(0),
             Self::Follower => offset_from_leader(1),
             Self::OtherFollower => offset_from_leader(2),
+            Self::Gateway => (NODES..node_count).collect(),
             Self::All => (0..node_count).collect(),
         }
     }
@@ -41,6 +46,10 @@ pub(crate) enum ScenarioStep {
     DropPackets(NodeRole, NodeRole),
     /// Drops all packets between the node and the other nodes. Clients still reach it.
     Isolate(NodeRole),
+    /// Silently drops the gossip that reaches the node over UDP.
+    DropUdp(NodeRole),
+    /// Cuts the worker off from the service that a function needs, and checks that gateways soon avoid it.
+    DropService(NodeRole),
     /// Takes the node's network link down, for clients as well.
     Unplug(NodeRole),
     /// Ends all network faults.
@@ -66,6 +75,8 @@ pub(crate) enum ScenarioStep {
     AwaitWritesRefused(NodeRole),
     /// Waits until a call through each of these gateways succeeds.
     AwaitCalls(NodeRole),
+    /// Waits until many calls in a row succeed, through each of these gateways.
+    AwaitSteadyCalls(NodeRole),
 }
 
 /// A sequence of faults, and what the cluster guarantees during them.
@@ -110,11 +121,11 @@ mod tests {
     #[test]
     fn single_roles_are_different_nodes_for_every_leader() {
         for leader in 0..3 {
-            let single = [NodeRole::Leader, NodeRole::Follower, NodeRole::OtherFollower];
-            let mut nodes = single.map(|role| role.nodes(leader, 3)).concat();
+            let single = [NodeRole::Leader, NodeRole::Follower, NodeRole::OtherFollower, NodeRole::Gateway];
+            let mut nodes = single.map(|role| role.nodes(leader, 4)).concat();
             assert_eq!(nodes[0], leader);
             nodes.sort_unstable();
-            assert_eq!(nodes, NodeRole::All.nodes(leader, 3));
+            assert_eq!(nodes, NodeRole::All.nodes(leader, 4));
         }
     }
 }

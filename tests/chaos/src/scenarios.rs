@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use crate::scenario::{
-    NodeRole::{All, Follower, Leader, OtherFollower},
+    NodeRole::{All, Follower, Gateway, Leader, OtherFollower},
     Scenario,
     ScenarioStep::{
-        AwaitCalls, AwaitFullCluster, AwaitReadsRefused, AwaitWrite, AwaitWritesRefused, DelaySyncs, DropPackets,
-        FillDisk, FreeDisk, HealNetwork, Isolate, Kill, Pause, Replace, Resume, SkewClock, Start, Stop, Unplug, Wait,
+        AwaitCalls, AwaitFullCluster, AwaitReadsRefused, AwaitSteadyCalls, AwaitWrite, AwaitWritesRefused, DelaySyncs,
+        DropPackets, DropService, DropUdp, FillDisk, FreeDisk, HealNetwork, Isolate, Kill, Pause, Replace, Resume,
+        SkewClock, Start, Stop, Unplug, Wait,
     },
 };
 
@@ -283,6 +284,38 @@ pub(crate) const ALL_SCENARIOS: &[Scenario] = &[
             Stop(Leader),
             Start(Leader),
         ],
+        max_outage: ELECTION,
+        allowed_errors: &[],
+    },
+];
+
+/// Scenarios that need the gateway or the firewalls of the Compose cluster.
+pub(crate) const COMPOSE_SCENARIOS: &[Scenario] = &[
+    Scenario {
+        name: "gateway-kill",
+        description: "the node that is only a gateway is killed and restarted",
+        steps: &[Kill(Gateway), Wait(seconds(2)), Start(Gateway), AwaitSteadyCalls(Gateway)],
+        max_outage: ELECTION,
+        allowed_errors: CALL_LOST,
+    },
+    Scenario {
+        name: "one-way",
+        description: "the gateway's packets to one worker are lost; its calls go to the others",
+        steps: &[DropPackets(Gateway, Follower), Wait(seconds(8)), AwaitSteadyCalls(Gateway), HealNetwork],
+        max_outage: ELECTION,
+        allowed_errors: CALL_LOST,
+    },
+    Scenario {
+        name: "lost-udp",
+        description: "all gossip over UDP is lost; the nodes still see each other, and no call fails",
+        steps: &[DropUdp(All), Wait(seconds(15)), AwaitFullCluster, AwaitSteadyCalls(All), HealNetwork],
+        max_outage: ELECTION,
+        allowed_errors: &[],
+    },
+    Scenario {
+        name: "failing-worker",
+        description: "a worker cannot reach the service that one function needs; its calls go to the others",
+        steps: &[DropService(Follower), HealNetwork],
         max_outage: ELECTION,
         allowed_errors: &[],
     },

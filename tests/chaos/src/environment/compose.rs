@@ -1,8 +1,8 @@
-//! The nodes of `docker-compose.yml`, as containers. Docker can take a node's network link down, but neither drop
-//! packets in one direction nor fill a disk.
+//! The nodes of `docker-compose.yml` as containers, with the one that is only a gateway. They share the machine's disk
+//! and clock, so only their processes and their network can be broken.
 
 use std::{
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     path::Path,
     process::{Child, Stdio},
     time::Duration,
@@ -13,34 +13,24 @@ use async_trait::async_trait;
 use onrush_tests::ports::Port;
 use tokio::time::{Instant, sleep};
 
-use super::{NodeAddress, NodeEnvironment};
+use super::{NodeAddress, NodeEnvironment, container_firewall::ContainerFirewall};
 use crate::{
-    command::{run, run_line, run_within},
+    command::{run, run_line},
     scenario::ScenarioStep,
 };
 
-const NODES: usize = 3;
-/// Without a registry, the base image is built from packages first.
-const IMAGE_TIMEOUT: Duration = Duration::from_mins(15);
+const CONTAINERS: usize = crate::NODES + 1;
 const READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Lets functions call the execution counter, at the network's gateway address.
 const SETTINGS: &str = "[tune.wasm.egress]\nallow-networks = [\"172.16.0.0/12\", \"192.168.0.0/16\", \"10.0.0.0/8\"]\n";
 
-/// Whether Docker supports all of these steps.
-pub(crate) fn supports(steps: &[ScenarioStep]) -> bool {
-    let is_unsupported = |step: &ScenarioStep| {
-        matches!(
-            step,
-            ScenarioStep::DropPackets(..)
-                | ScenarioStep::Isolate(_)
-                | ScenarioStep::FillDisk(_)
-                | ScenarioStep::FreeDisk(_)
-                | ScenarioStep::DelaySyncs(..)
-                | ScenarioStep::Replace(_)
-                | ScenarioStep::SkewClock(..)
-        )
-    };
-    !steps.iter().any(is_unsupported)
+/// What containers lack for one of these steps, if anything.
+pub(crate) fn find_unsupported(steps: &[ScenarioStep]) -> Option<&'static str> {
+    steps.iter().find_map(|step| match step {
+        ScenarioStep::FillDisk(_) | ScenarioStep::DelaySyncs(..) | ScenarioStep::Replace(_) => Some("needs own disks"),
+        ScenarioStep::SkewClock(..) => Some("needs own clocks"),
+        _ => None,
+    })
 }
 
 /// A Compose project of its own.
@@ -51,6 +41,7 @@ pub(crate) struct ComposeCluster {
     gateways: Vec<Port>,
     apis: Vec<Port>,
     unplugged: Vec<usize>,
+    firewall: ContainerFirewall,
     http: reqwest::Client,
     _cleanup: CleanupProcess,
 }
@@ -67,8 +58,8 @@ impl Drop for CleanupProcess {
 }
 
 impl ComposeCluster {
-    /// Builds an image with this program and starts the containers.
-    pub(crate) async fn start(exe: &Path, logs: &Path) -> anyhow::Result<Self> {
+    /// Starts the containers, and does not wait for their nodes. The image needs `nft`.
+    pub(crate) async fn create(image: &str, logs: &Path) -> anyhow::Result<Self> {
         let project = format!("onrushchaos{}", std::process::id());
         let gateways = reserve_ports();
         let apis = reserve_ports();
@@ -76,30 +67,30 @@ impl ComposeCluster {
         let files = tempfile::tempdir()?.keep();
         let environment = files.join("env");
         let overrides = files.join("overrides.json");
-        std::fs::write(&environment, environment_file(&project, &gateways, &apis))?;
+        std::fs::write(&environment, environment_file(image, &gateways, &apis))?;
         std::fs::write(files.join("settings.toml"), SETTINGS)?;
         std::fs::write(&overrides, compose_overrides(&files))?;
-        let image = format!("ONRUSH_IMAGE=onrush:{project}");
-        run_within(IMAGE_TIMEOUT, &["env", &image, "deploy/image.sh", &exe.display().to_string()]).await?;
         let has_plugin = run_line("docker compose version").await.is_ok();
         let compose = format!(
-            "{} --env-file {} -p {project} -f docker-compose.yml -f {}",
+            "{} --env-file {} -p {project} --profile gateway -f docker-compose.yml -f {}",
             if has_plugin { "docker compose" } else { "docker-compose" },
             environment.display(),
             overrides.display()
         );
-        let cleanup = spawn_cleanup(&compose, &project, &files, logs)?;
+        let cleanup = spawn_cleanup(&compose, &files, logs)?;
         run_line(&format!("{compose} up -d --no-build")).await?;
         let mut containers = Vec::new();
-        for node in 1..=NODES {
-            containers.push(run_line(&format!("{compose} ps -q node{node}")).await?.trim().to_owned());
+        let label = "--filter label=com.docker.compose";
+        for node in 1..=CONTAINERS {
+            let find = format!("docker ps --all --quiet {label}.project={project} {label}.service=node{node}");
+            containers.push(run_line(&find).await?.trim().to_owned());
         }
         let network = format!("{project}_default");
         let inspect = ["docker", "network", "inspect", "-f", "{{(index .IPAM.Config 0).Gateway}}", &network];
         let local_address = run(&inspect).await?.trim().parse().context("the network has no gateway address")?;
         let http = reqwest::Client::builder().timeout(Duration::from_secs(2)).no_proxy().build()?;
-        let unplugged = Vec::new();
-        Ok(Self { containers, network, local_address, gateways, apis, unplugged, http, _cleanup: cleanup })
+        let (unplugged, firewall) = Default::default();
+        Ok(Self { containers, network, local_address, gateways, apis, unplugged, firewall, http, _cleanup: cleanup })
     }
 
     async fn docker(&self, verb: &str, nodes: &[usize]) -> anyhow::Result<()> {
@@ -108,18 +99,17 @@ impl ComposeCluster {
         run(&words).await.map(drop)
     }
 
-    async fn is_paused(&self, node: usize) -> anyhow::Result<bool> {
-        let inspect = ["docker", "inspect", "-f", "{{.State.Status}}", &self.containers[node]];
-        Ok(run(&inspect).await?.trim() == "paused")
+    async fn inspect(&self, node: usize, template: &str) -> anyhow::Result<String> {
+        Ok(run(&["docker", "inspect", "-f", template, &self.containers[node]]).await?.trim().to_owned())
     }
 }
 
 fn reserve_ports() -> Vec<Port> {
-    (0..NODES).map(|_| Port::reserve()).collect()
+    (0..CONTAINERS).map(|_| Port::reserve()).collect()
 }
 
-fn environment_file(project: &str, gateways: &[Port], apis: &[Port]) -> String {
-    let mut lines = format!("ONRUSH_IMAGE=onrush:{project}\nONRUSH_BIND=127.0.0.1\n");
+fn environment_file(image: &str, gateways: &[Port], apis: &[Port]) -> String {
+    let mut lines = format!("ONRUSH_IMAGE={image}\nONRUSH_BIND=127.0.0.1\n");
     for (index, (gateway, api)) in gateways.iter().zip(apis).enumerate() {
         let node = index + 1;
         lines += &format!("ONRUSH_GATEWAY_{node}={}\nONRUSH_API_{node}={}\n", gateway.number(), api.number());
@@ -127,19 +117,19 @@ fn environment_file(project: &str, gateways: &[Port], apis: &[Port]) -> String {
     lines
 }
 
-/// Adds a settings file to every service.
+/// Adds a settings file to every service, and lets its root user change its own firewall.
 fn compose_overrides(files: &Path) -> String {
     let settings = format!("{}:/etc/onrush.toml:ro", files.join("settings.toml").display());
     let entrypoint = ["bash", "-c", "exec onrush \"$$@\" --config /etc/onrush.toml", "onrush"];
-    let service = serde_json::json!({ "volumes": [settings], "entrypoint": entrypoint });
-    serde_json::json!({ "services": { "node1": service, "node2": service, "node3": service } }).to_string()
+    let service = serde_json::json!({ "volumes": [settings], "entrypoint": entrypoint, "cap_add": ["NET_ADMIN"] });
+    serde_json::json!({ "services": { "node1": service, "node2": service, "node3": service, "node4": service } })
+        .to_string()
 }
 
-fn spawn_cleanup(compose: &str, project: &str, files: &Path, logs: &Path) -> anyhow::Result<CleanupProcess> {
+fn spawn_cleanup(compose: &str, files: &Path, logs: &Path) -> anyhow::Result<CleanupProcess> {
     std::fs::create_dir_all(logs)?;
     let script = format!(
-        "cat >/dev/null; {compose} logs --no-color >'{}'; {compose} down --volumes --timeout 5; \
-         docker image rm onrush:{project}; rm -r '{}'",
+        "cat >/dev/null; {compose} logs --no-color >'{}'; {compose} down --volumes --timeout 0; rm -r '{}'",
         logs.join("compose.log").display(),
         files.display()
     );
@@ -174,6 +164,11 @@ impl NodeEnvironment for ComposeCluster {
     }
 
     async fn start(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
+        for node in nodes {
+            // Docker restarts a node that exits, which would hide a crash.
+            let restarts = self.inspect(*node, "{{.RestartCount}}").await?;
+            ensure!(restarts == "0", "node{} has exited by itself", node + 1);
+        }
         self.docker("start", nodes).await?;
         for node in nodes {
             let url = format!("http://{}/readyz", self.gateways[*node].address());
@@ -192,11 +187,23 @@ impl NodeEnvironment for ComposeCluster {
     }
 
     async fn resume(&mut self, node: usize) -> anyhow::Result<()> {
-        if self.is_paused(node).await? { self.docker("unpause", &[node]).await } else { Ok(()) }
+        let is_paused = self.inspect(node, "{{.State.Paused}}").await? == "true";
+        if is_paused { self.docker("unpause", &[node]).await } else { Ok(()) }
     }
 
-    async fn drop_packets(&mut self, _: usize, _: usize) -> anyhow::Result<()> {
-        bail!("Docker cannot drop packets in one direction")
+    async fn drop_packets(&mut self, from: usize, to: usize) -> anyhow::Result<()> {
+        // A container may get another address at each start.
+        let sender = self.inspect(from, "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}").await?;
+        self.firewall.drop_incoming(&self.containers[to], &format!("ip saddr {sender}")).await
+    }
+
+    async fn drop_udp(&mut self, node: usize) -> anyhow::Result<()> {
+        self.firewall.drop_incoming(&self.containers[node], "udp dport 7071").await
+    }
+
+    async fn drop_service(&mut self, node: usize, service: SocketAddr) -> anyhow::Result<()> {
+        let packets = format!("ip saddr {} tcp sport {}", service.ip(), service.port());
+        self.firewall.drop_incoming(&self.containers[node], &packets).await
     }
 
     async fn unplug(&mut self, node: usize) -> anyhow::Result<()> {
@@ -211,7 +218,7 @@ impl NodeEnvironment for ComposeCluster {
             let alias = format!("node{}", node + 1);
             run_line(&format!("docker network connect --alias {alias} {} {container}", self.network)).await?;
         }
-        Ok(())
+        self.firewall.remove_rules().await
     }
 
     async fn fill_disk(&mut self, _: usize) -> anyhow::Result<()> {

@@ -108,7 +108,7 @@ impl ScenarioRunner {
     ///
     /// # Errors
     /// If the cluster does not recover, or if calls are no longer accepted.
-    pub(crate) async fn play_calls(
+    pub(super) async fn play_calls(
         &mut self,
         scenario: &Scenario,
         count: u64,
@@ -160,7 +160,7 @@ impl ScenarioRunner {
             }
             let leader = self.await_full_cluster().await?;
             for step in next_faults.pop().unwrap_or_default() {
-                let result = self.run_step(*step, leader).await;
+                let result = self.run_step(*step, leader, &mut FaultReport::default()).await;
                 result.with_context(|| format!("{step:?}, with {} as leader", self.nodes[leader].name))?;
             }
         }
