@@ -13,10 +13,11 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use onrush_system::sync_dir;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::timeout};
 
 use crate::AuditConfig;
 
@@ -25,6 +26,9 @@ const MAX_PENDING: usize = 1_024;
 
 /// This many lines are written without waiting for more.
 const MAX_GATHERED: usize = 64;
+
+/// A write or flush that takes longer counts as failed, so that clients of a node whose disk hangs get a reply.
+const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a line is not on disk.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -40,7 +44,7 @@ pub(super) struct RollingLog {
     /// Number of lines that were written to files.
     written: AtomicU64,
     /// Number of lines that were flushed. Locked during a flush.
-    flushed: tokio::sync::Mutex<u64>,
+    flushed: Arc<tokio::sync::Mutex<u64>>,
     /// The last flush failed.
     has_failed_flush: AtomicBool,
 }
@@ -76,7 +80,7 @@ impl RollingLog {
             config,
             pending: Mutex::default(),
             written: AtomicU64::default(),
-            flushed: tokio::sync::Mutex::default(),
+            flushed: Arc::default(),
             has_failed_flush: AtomicBool::default(),
         })
     }
@@ -103,7 +107,8 @@ impl RollingLog {
         } else if waiting == MAX_GATHERED {
             self.start_writer();
         }
-        outcome.await.unwrap_or_else(|_| Err(WriteError("this node is shutting down".to_owned())))
+        let outcome = timeout(DISK_TIMEOUT, outcome).await.map_err(|_| self.error(&io::ErrorKind::TimedOut.into()))?;
+        outcome.unwrap_or_else(|_| Err(WriteError("this node is shutting down".to_owned())))
     }
 
     fn start_writer(self: &Arc<Self>) {
@@ -120,19 +125,28 @@ impl RollingLog {
 
     /// Returns when all lines that were written before are flushed to the disk.
     pub(super) async fn flush(&self) -> Result<(), WriteError> {
+        let Ok(outcome) = timeout(DISK_TIMEOUT, self.flush_written()).await else {
+            self.has_failed_flush.store(true, Ordering::SeqCst);
+            return Err(self.error(&io::ErrorKind::TimedOut.into()));
+        };
+        outcome
+    }
+
+    async fn flush_written(&self) -> Result<(), WriteError> {
         let wanted = self.written.load(Ordering::SeqCst);
-        let mut flushed = self.flushed.lock().await;
+        let flushed = Arc::clone(&self.flushed).lock_owned().await;
         if *flushed >= wanted {
             return Ok(());
         }
         // In this order: older files were flushed when they were rotated.
         let all = self.written.load(Ordering::SeqCst);
         let newest = self.pending().newest.clone();
+        // The thread has the lock, so that a disk that hangs occupies only one.
         let done = tokio::task::spawn_blocking(move || match newest {
-            Some(file) => file.sync_data(),
-            None => Err(io::Error::other("the last lines could not be flushed")),
+            Some(file) => (flushed, file.sync_data()),
+            None => (flushed, Err(io::Error::other("the last lines could not be flushed"))),
         });
-        let done = done.await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        let (mut flushed, done) = done.await.map_err(|error| self.error(&io::Error::other(error)))?;
         if let Err(error) = done {
             // The kernel reports a failed write-back once: another flush of the same file would succeed although data
             // is lost, so the file is opened again. In this order: the writer opens the new file when it sees the
@@ -328,6 +342,20 @@ mod tests {
         assert_eq!(futures::FutureExt::now_or_never(log.write("cancelled".to_owned())), None);
         log.write("next".to_owned()).await.unwrap();
         assert_eq!(log.newest(9, |_| true).unwrap(), ["cancelled", "next"]);
+    }
+
+    #[tokio::test]
+    async fn a_flush_behind_one_that_hangs_fails_and_a_later_one_succeeds() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = open_log(folder.path(), 1_000, 2);
+        log.write("line".to_owned()).await.unwrap();
+        let hanging = log.flushed.lock().await;
+        tokio::time::pause();
+        assert!(log.flush().await.is_err() && log.has_failed_flush());
+
+        tokio::time::resume();
+        drop(hanging);
+        assert!(log.flush().await.is_ok() && !log.has_failed_flush());
     }
 
     #[tokio::test]
