@@ -165,6 +165,15 @@ impl Api {
         self.run_owned(permit, with_author(work)).await
     }
 
+    /// Like [`Self::owned`], for a setting that is kept in a store and changed by one write.
+    async fn set_while_awaited<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let permit = acquire_permit(&self.changes, "changes")?;
+        self.run_while_awaited(permit, with_author(work)).await
+    }
+
     /// Like [`Self::run_owned`], but drops the work when the client disconnects, so that it cannot undo what the client
     /// does next.
     async fn run_while_awaited<T: Send + 'static>(

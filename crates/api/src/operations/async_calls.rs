@@ -185,7 +185,7 @@ impl Api {
         self.allow(Some(namespace), Operation::ChangeQueue)?;
         self.find(&function, false).await?;
         let calls = Arc::clone(&self.parts.calls);
-        self.owned(async move { Ok(calls.set_paused(&function, is_paused).await?) }).await
+        self.set_while_awaited(async move { Ok(calls.set_paused(&function, is_paused).await?) }).await
     }
 
     /// Whether the asynchronous calls of a function are paused.

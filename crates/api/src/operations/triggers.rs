@@ -81,7 +81,7 @@ impl Api {
         audit::about(AuditedChange::new(change, format_args!("{namespace}/{name}"), None));
         self.allow(Some(&namespace), Operation::ChangeTriggers)?;
         let calls = Arc::clone(&self.parts.calls);
-        self.owned(async move { Ok(calls.set_schedule_paused(&namespace, &name, is_paused).await?) }).await
+        self.set_while_awaited(async move { Ok(calls.set_schedule_paused(&namespace, &name, is_paused).await?) }).await
     }
 }
 

@@ -30,7 +30,7 @@ impl Api {
             return self.change_released_workflow(name, Some(spec)).await.map(|()| is_changed);
         }
         let workflows = Arc::clone(&self.parts.workflows);
-        self.owned(async move { Ok(workflows.set(&name, &spec).await?) }).await
+        self.set_while_awaited(async move { Ok(workflows.set(&name, &spec).await?) }).await
     }
 
     /// Removes a workflow.
@@ -41,7 +41,7 @@ impl Api {
             return self.change_released_workflow(name, None).await;
         }
         let workflows = Arc::clone(&self.parts.workflows);
-        self.owned(async move { Ok(workflows.remove(&name).await?) }).await
+        self.set_while_awaited(async move { Ok(workflows.remove(&name).await?) }).await
     }
 
     /// The definition in the catalog, if a release has made one.
