@@ -466,8 +466,8 @@ export class KeyStore {
   async atomic(entries) {
     const atomic = entries.map(({ value, ...entry }) => {
       if (Object.values(entry).includes(undefined)) throw new TypeError("an entry has an option that is undefined");
-      if (value instanceof Uint8Array) return { ...entry, valueBase64: Buffer.from(value).toString("base64") };
-      return { ...entry, value };
+      if (!(value instanceof Uint8Array)) return { ...entry, value };
+      return { ...entry, valueBase64: btoa(Array.from(value, (byte) => String.fromCharCode(byte)).join("")) };
     });
     const reply = await request("POST", this.#url, { body: { atomic } }).catch(nullIfConflict);
     if (!reply) return null;
