@@ -273,7 +273,7 @@ fn build_worker(
         vault: base.vault(),
         catalog: context.catalog.clone(),
         view: context.view.clone(),
-        lenders: Arc::new(RemoteLenders(context.connect_workers())),
+        lenders: Arc::new(RemoteLenders { me: context.me, peers: context.connect_workers() }),
         clock: Arc::clone(&context.clock),
     };
     Worker::new(base.settings.tune.worker.clone(), parts)

@@ -64,7 +64,7 @@ pub(crate) fn serve_peers(
         .add_service(artifacts.into_server())
         .add_service(connect_tcp_gossip(&node.gossip, context))
         .add_service(WorkerService::new(picture_host.clone(), load_source(worker), cluster, me).into_server())
-        .add_service(PermitsService::server(worker.clone(), cluster, me))
+        .add_service(PermitsService::server(worker.clone(), cluster, context.view.clone()))
         .add_service(ChannelOwnerService::server(node.data.channels.owner().clone(), cluster, me))
         .add_service(pools_service(node.data.databases.clone(), cluster, me))
         .add_service(commands_service(node.api.clone(), cluster, me))

@@ -1,4 +1,4 @@
-//! Loans of permits between workers. A loan lasts as long as its stream, so it also ends if the borrower dies.
+//! Loans of permits between workers. Each loan is one stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,8 +7,10 @@ use futures::{
     stream::{self, BoxStream},
 };
 use onrush_invoke::{Deadline, InvokeError, LendPermit, LentPermit, PermitRequest};
-use onrush_types::{ClusterId, Code, NodeId};
-use tonic::{Request, Response, Status};
+use onrush_types::{ClusterId, ClusterView, Code, NodeId};
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     to_micros,
@@ -28,13 +30,33 @@ use crate::{
 pub struct PermitsService {
     worker: Arc<dyn LendPermit>,
     cluster: ClusterId,
-    me: NodeId,
+    view: watch::Receiver<Arc<ClusterView>>,
 }
 
 impl PermitsService {
     /// The gRPC service for this worker.
-    pub fn server(worker: Arc<dyn LendPermit>, cluster: ClusterId, me: NodeId) -> PermitsServer<Self> {
-        PermitsServer::new(Self { worker, cluster, me })
+    pub fn server(
+        worker: Arc<dyn LendPermit>,
+        cluster: ClusterId,
+        view: watch::Receiver<Arc<ClusterView>>,
+    ) -> PermitsServer<Self> {
+        PermitsServer::new(Self { worker, cluster, view })
+    }
+
+    /// Holds a permit until its borrower returns it. If their link breaks, the call may still run: it then lasts until
+    /// its deadline, or until its process has died.
+    fn hold(&self, permit: LentPermit, mut loan: Streaming<pb::LendRequest>, borrower: NodeId, deadline: Deadline) {
+        let mut view = self.view.clone();
+        let find_process =
+            move |view: &ClusterView| view.get(borrower).filter(|node| node.alive).map(|node| node.generation);
+        let process = find_process(&view.borrow());
+        tokio::spawn(async move {
+            if loan.message().await.is_err() {
+                let has_died = async { view.wait_for(|view| find_process(view) != process).await.is_ok() };
+                let _is_over = deadline.bound(has_died).await.is_ok();
+            }
+            drop(permit);
+        });
     }
 }
 
@@ -42,24 +64,28 @@ impl PermitsService {
 impl Permits for PermitsService {
     type LendStream = BoxStream<'static, Result<pb::LendReply, Status>>;
 
-    async fn lend(&self, request: Request<pb::LendRequest>) -> Result<Response<Self::LendStream>, Status> {
-        check_identity(&request, self.cluster, self.me)?;
-        let pb::LendRequest { function, cap, remaining_us, is_background } = request.into_inner();
+    async fn lend(&self, request: Request<Streaming<pb::LendRequest>>) -> Result<Response<Self::LendStream>, Status> {
+        let me = self.view.borrow().me;
+        check_identity(&request, self.cluster, me)?;
+        let mut loan = request.into_inner();
+        let first = loan.message().await?.ok_or_else(|| Status::invalid_argument("the stream has no request"))?;
+        let pb::LendRequest { function, cap, remaining_us, is_background, borrower } = first;
         let deadline = Deadline::after(Duration::from_micros(remaining_us));
-        let request = PermitRequest { lender: self.me, function: decode_name(function)?, cap, deadline, is_background };
+        let request = PermitRequest { lender: me, function: decode_name(function)?, cap, deadline, is_background };
 
-        let loan = self.worker.lend(request).await;
-        let refusal = loan.as_ref().err().map(|error| encode_error(error, &self.me.to_string()));
-        let hold = stream::once(async move {
-            let _loan = loan;
-            std::future::pending().await
-        });
-        Ok(Response::new(stream::iter([Ok(pb::LendReply { refusal })]).chain(hold).boxed()))
+        let lent = self.worker.lend(request).await.map(|permit| self.hold(permit, loan, NodeId(borrower), deadline));
+        let refusal = lent.err().map(|error| encode_error(&error, &me.to_string()));
+        Ok(Response::new(stream::iter([Ok(pb::LendReply { refusal })]).chain(stream::pending()).boxed()))
     }
 }
 
 /// The workers of the other nodes.
-pub struct RemoteLenders(pub PeerChannels);
+pub struct RemoteLenders {
+    /// This node.
+    pub me: NodeId,
+    /// The connections to them.
+    pub peers: PeerChannels,
+}
 
 impl RemoteLenders {
     async fn open_loan(&self, request: &PermitRequest) -> Result<(pb::LendReply, LentPermit), Status> {
@@ -68,10 +94,14 @@ impl RemoteLenders {
             cap: request.cap,
             remaining_us: to_micros(request.deadline.remaining()),
             is_background: request.is_background,
+            borrower: self.me.0,
         };
-        let mut loan = PermitsClient::new(self.0.channel(request.lender)?).lend(message).await?.into_inner();
+        // Nothing is sent on it: the stream ends when the sender is dropped.
+        let (sender, rest) = mpsc::channel(1);
+        let messages = stream::iter([message]).chain(ReceiverStream::new(rest));
+        let mut loan = PermitsClient::new(self.peers.channel(request.lender)?).lend(messages).await?.into_inner();
         let reply = loan.message().await?.ok_or_else(|| Status::internal("the stream has ended without a reply"))?;
-        Ok((reply, Box::new(loan)))
+        Ok((reply, Box::new((sender, loan))))
     }
 }
 
@@ -79,7 +109,7 @@ impl RemoteLenders {
 impl LendPermit for RemoteLenders {
     async fn lend(&self, request: PermitRequest) -> Result<LentPermit, InvokeError> {
         let (reply, permit) = self.open_loan(&request).await.map_err(|status| {
-            let node = self.0.name_of(request.lender);
+            let node = self.peers.name_of(request.lender);
             let why = format!("node {node} has the function's concurrency and does not answer: {}", status.message());
             InvokeError::refused(Code::Unavailable, why).retry_after(Duration::from_secs(1))
         })?;

@@ -1,6 +1,7 @@
 //! Tests of client and server over a TCP connection.
 
 mod multiplex;
+mod permits;
 
 use std::{
     io,
