@@ -30,7 +30,7 @@ struct NodeSet {
     /// Begins at 1 and changes when all shares have to be computed anew. 0 until the nodes are known.
     generation: u32,
     nodes: Arc<[NodeId]>,
-    /// The catalog has other workers, and gossip shows no other node.
+    /// The catalog has other workers, and gossip shows no other node, or not all lasting workers.
     is_isolated: bool,
 }
 
@@ -55,9 +55,10 @@ impl ServingNodes {
 
     pub(crate) fn update(&self, view: &ClusterView, catalog: &Catalog) {
         let nodes = serving(view, catalog);
-        let has_other_workers = catalog.nodes.values().any(|node| node.roles.worker && node.id != self.me);
+        let is_alone = view.alive().all(|node| node.id == self.me);
+        let mut other_workers = catalog.nodes.values().filter(|node| node.roles.worker && node.id != self.me);
         let mut current = self.current.write();
-        current.is_isolated = has_other_workers && view.alive().all(|node| node.id == self.me);
+        current.is_isolated = other_workers.any(|node| is_alone || !(node.roles.ephemeral || view.is_alive(node.id)));
         if *current.nodes != *nodes || current.generation == 0 {
             current.nodes = nodes.into();
             current.next_generation();
