@@ -109,7 +109,8 @@ impl<'a> ObservedCluster<'a> {
         // A leader that cannot hand over keeps sending asynchronous calls, and no end of a call lifts a blocker.
         let awaits_calls = dependencies.is_empty() || self.placement.catalog.nodes.len() == 1;
         let running_calls = draining.map(|report| report.running_calls).filter(|calls| awaits_calls && *calls > 0);
-        pending.extend(running_calls.map(|calls| format!("finishing {calls} calls")));
+        pending
+            .extend(running_calls.map(|calls| format!("finishing {calls} call{}", if calls == 1 { "" } else { "s" })));
 
         let blockers = dependencies.into_iter().map(|(reason, groups)| format!("{}: {reason}", groups.join(", ")));
         NodeHealth {

@@ -176,7 +176,7 @@ async fn a_drain_waits_for_the_commands_of_its_node() {
     read_until(&mut command.stdout, "started").await;
 
     let drain = ["node", "drain", &cluster.members[0].name];
-    assert_failed(&cluster.onrush(0, &[&drain[..], &["--timeout", "1ms"]].concat()).await, "finishing 1 calls");
+    assert_failed(&cluster.onrush(0, &[&drain[..], &["--timeout", "1ms"]].concat()).await, "finishing 1 call");
     finish(command).await.success();
     cluster.onrush(0, &drain).await.success();
 }
