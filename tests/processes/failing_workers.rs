@@ -58,7 +58,8 @@ async fn calls_and_retries_leave_a_worker_that_cannot_reach_a_service_and_the_st
 async fn a_function_with_a_concurrency_of_one_leaves_the_worker_that_has_it_and_fails() {
     // By their names, each of the two nodes has the share of one of them.
     let functions = ["app", "shop"];
-    let cluster = start_with_broken_first_node(&functions, &["--concurrency", "1"]).await;
+    // A permit that is not returned would block the next call for longer than its client waits.
+    let cluster = start_with_broken_first_node(&functions, &["--concurrency", "1", "--timeout", "10m"]).await;
     let mut failed = 0;
     for function in functions.repeat(15) {
         failed += usize::from(cluster.call(1, &format!("/function/{function}")).await.unwrap().0 != 200);

@@ -1,14 +1,18 @@
 //! Loans of permits between workers. Each loan is one stream.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::ready, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt as _,
+    future::OptionFuture,
     stream::{self, BoxStream},
 };
 use onrush_invoke::{Deadline, InvokeError, LendPermit, LentPermit, PermitRequest};
 use onrush_types::{ClusterId, ClusterView, Code, NodeId};
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::JoinHandle,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -43,9 +47,15 @@ impl PermitsService {
         PermitsServer::new(Self { worker, cluster, view })
     }
 
-    /// Holds a permit until its borrower returns it. If their link breaks, the call may still run: it then lasts until
-    /// its deadline, or until its process has died.
-    fn hold(&self, permit: LentPermit, mut loan: Streaming<pb::LendRequest>, borrower: NodeId, deadline: Deadline) {
+    /// Holds a permit until its borrower ends the stream. If their link breaks, the call may still run: it then lasts
+    /// until its deadline, or until its process has died.
+    fn hold(
+        &self,
+        permit: LentPermit,
+        mut loan: Streaming<pb::LendRequest>,
+        borrower: NodeId,
+        deadline: Deadline,
+    ) -> JoinHandle<()> {
         let mut view = self.view.clone();
         let find_process =
             move |view: &ClusterView| view.get(borrower).filter(|node| node.alive).map(|node| node.generation);
@@ -56,7 +66,7 @@ impl PermitsService {
                 let _is_over = deadline.bound(has_died).await.is_ok();
             }
             drop(permit);
-        });
+        })
     }
 }
 
@@ -73,9 +83,14 @@ impl Permits for PermitsService {
         let deadline = Deadline::after(Duration::from_micros(remaining_us));
         let request = PermitRequest { lender: me, function: decode_name(function)?, cap, deadline, is_background };
 
-        let lent = self.worker.lend(request).await.map(|permit| self.hold(permit, loan, NodeId(borrower), deadline));
-        let refusal = lent.err().map(|error| encode_error(&error, &me.to_string()));
-        Ok(Response::new(stream::iter([Ok(pb::LendReply { refusal })]).chain(stream::pending()).boxed()))
+        let lent = tokio::select! {
+            lent = self.worker.lend(request) => lent,
+            _ = loan.message() => return Err(Status::cancelled("the borrower no longer waits")),
+        };
+        let refusal = lent.as_ref().err().map(|error| encode_error(error, &me.to_string()));
+        let holder = lent.ok().map(|permit| self.hold(permit, loan, NodeId(borrower), deadline));
+        let end = stream::once(OptionFuture::from(holder)).filter_map(|_| ready(None));
+        Ok(Response::new(stream::iter([Ok(pb::LendReply { refusal })]).chain(end).boxed()))
     }
 }
 
@@ -99,9 +114,20 @@ impl RemoteLenders {
         // Nothing is sent on it: the stream ends when the sender is dropped.
         let (sender, rest) = mpsc::channel(1);
         let messages = stream::iter([message]).chain(ReceiverStream::new(rest));
-        let mut loan = PermitsClient::new(self.peers.channel(request.lender)?).lend(messages).await?.into_inner();
-        let reply = loan.message().await?.ok_or_else(|| Status::internal("the stream has ended without a reply"))?;
-        Ok((reply, Box::new((sender, loan))))
+        let mut client = PermitsClient::new(self.peers.channel(request.lender)?);
+        let (reply_sender, reply) = oneshot::channel();
+        // A task, so that the stream is never reset: the lender could not tell that from a broken link.
+        tokio::spawn(async move {
+            match client.lend(messages).await.map(Response::into_inner) {
+                Ok(mut replies) => {
+                    drop(reply_sender.send(replies.message().await));
+                    drop(replies.message().await);
+                }
+                Err(status) => drop(reply_sender.send(Err(status))),
+            }
+        });
+        let reply = reply.await.unwrap_or(Ok(None))?;
+        Ok((reply.ok_or_else(|| Status::internal("the stream has ended without a reply"))?, Box::new(sender)))
     }
 }
 
