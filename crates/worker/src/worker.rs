@@ -274,10 +274,7 @@ impl Worker {
                 };
                 let ReadyVersion { version, prepared } =
                     Box::pin(self.versions.select_ready(&requested, call.target.fallback)).await?;
-                let loan = match Self::permit_request(&call, &version) {
-                    Some(request) => Box::pin(self.borrow_permit(request)).await?,
-                    None => None,
-                };
+                let loan = Box::pin(self.borrow_permit(Self::permit_request(&call, &version))).await?;
                 has_loan = loan.is_some();
                 let request = self.admission_request(&call, &version, &prepared, has_loan);
                 let permit = match depth.filter(|_| self.admission.lacks_permit(&request)) {
@@ -297,10 +294,7 @@ impl Worker {
                 )
             }
         };
-        let max_calls = || match version.concurrency_cap().filter(|_| has_loan) {
-            Some(cap) => prepared.max_capacity().min(cap as usize),
-            None => self.concurrency_cap(version, prepared.max_capacity()),
-        };
+        let max_calls = || self.max_calls(version, prepared.max_capacity(), has_loan);
         let streams = self.open_streams.check_request(&call, permit.function(), max_calls)?;
         progress.set_admitted(permit.ticket());
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next

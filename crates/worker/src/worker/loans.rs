@@ -25,8 +25,20 @@ impl Worker {
         })
     }
 
-    /// Returns `None` if the lender gives no permit, and this node has a share to run the call on.
-    pub(super) async fn borrow_permit(&self, request: PermitRequest) -> Result<Option<LentPermit>, InvokeError> {
+    /// How many calls of a version may run on this node. With loans, that is the whole cap.
+    pub(super) fn max_calls(&self, version: &CachedVersion, capacity: usize, has_loan: bool) -> usize {
+        match version.concurrency_cap().filter(|_| has_loan) {
+            Some(cap) => capacity.min(cap as usize),
+            None => self.concurrency_cap(version, capacity),
+        }
+    }
+
+    /// Returns `None` without a request, or if the lender gives no permit and this node has a share of its own.
+    pub(super) async fn borrow_permit(
+        &self,
+        request: Option<PermitRequest>,
+    ) -> Result<Option<LentPermit>, InvokeError> {
+        let Some(request) = request else { return Ok(None) };
         let mut view = self.view.clone();
         let has_died = async { view.wait_for(|view| !view.is_alive(request.lender)).await.is_ok() };
         let mut refusal = tokio::select! {
