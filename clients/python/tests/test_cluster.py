@@ -205,8 +205,9 @@ class Keys(unittest.TestCase):
 
     def test_several_keys_change_together_or_not_at_all(self) -> None:
         store = client.keys("draw")
-        changes = [[{"put": "won", "value": value}, {"increment": "winners", "max": 1}] for value in (b"\xff", "b")]
-        self.assertEqual([store.atomic(entries) for entries in changes], [[True, 1], None])
+        for value, expected in ((b"\xff", [True, 1]), (b"other", None)):
+            results = store.atomic([{"put": "won", "value": value}, {"increment": "winners", "max": 1}])
+            self.assertEqual(results, expected)
         self.assertEqual(getattr(store.get("won"), "data", None), b"\xff")
 
 
