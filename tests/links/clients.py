@@ -256,17 +256,23 @@ class Secrets(Client):
 
 
 class Concurrency(Client):
+    """Compares only answered calls, because an HTTP server goes on with a call that has timed out."""
+
     may_be_refused = True
     may_be_old = True
 
+    def __init__(self, project: Project, period: Period) -> None:
+        super().__init__(project, period)
+        self.runs: list[tuple[float, float]] = []
+
     def step(self, node: Node) -> None:
         is_judged = time.time() in self.period
-        secret = node.document("GET", "/function/single/alone")["secret"]
-        expect(not is_judged or secret == 2, "a call ran with the replaced secret")
+        call = node.document("GET", "/function/single/alone")
+        self.runs.append((call["began"], call["ended"]))
+        expect(not is_judged or call["secret"] == 2, "a call ran with the replaced secret")
 
     def faults(self) -> Iterator[str]:
-        calls = sorted(self.project.calls("/alone"), key=lambda call: call["began"])
-        if overlaps := sum(later["began"] < earlier["ended"] for earlier, later in itertools.pairwise(calls)):
+        if overlaps := sum(began < ended for (_, ended), (began, _) in itertools.pairwise(sorted(self.runs))):
             yield f"{overlaps} calls ran beside another one, with `concurrency = 1`"
 
 
