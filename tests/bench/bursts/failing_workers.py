@@ -1,6 +1,7 @@
 """A service refuses one of three workers, or does not answer it.
 
-All combinations run concurrently. Each has its own cluster, because hanging calls would drive other functions away.
+Each combination has its own cluster, because hanging calls would drive other functions away. Those with a low rate run
+concurrently. The others run alone, because together they would overload the servers' core.
 """
 
 import asyncio
@@ -41,6 +42,8 @@ REGAINED_PART = 0.8
 WINDOW_SECONDS = 2
 MAX_RECOVERY_SECONDS = 90
 
+# The fault, the calls a second, and how many of them need the service.
+Combination = tuple[str, float, str]
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
@@ -187,16 +190,21 @@ def gateway_of_three_workers(binary: Path) -> Iterator[Node]:
         yield gateway
 
 
-def failing_worker(binary: Path, rates: Sequence[float] = (0.5, 200), seconds: float = 300) -> Figures:
-    """For five minutes, a service refuses one of three workers or does not answer it, at 0.5 and 200 calls a second."""
-    combinations = {
-        f"{fault}, {rate:g}/s, {needing}": (fault, rate, share)
-        for fault, rate, (needing, share) in itertools.product(FAULTS, rates, NEEDING_SHARES.items())
-    }
+def run_together(binary: Path, combinations: Sequence[Combination], seconds: float) -> Figures:
     with ExitStack() as stack, ThreadPoolExecutor(len(combinations)) as pool:
-        gateways = {label: stack.enter_context(gateway_of_three_workers(binary)) for label in combinations}
+        gateways = [stack.enter_context(gateway_of_three_workers(binary)) for _ in combinations]
         runs = {
-            label: pool.submit(asyncio.run, run_combination(gateways[label], *combination, seconds))
-            for label, combination in combinations.items()
+            f"{fault}, {rate:g}/s, {needing}": pool.submit(
+                asyncio.run, run_combination(gateway, fault, rate, NEEDING_SHARES[needing], seconds)
+            )
+            for gateway, (fault, rate, needing) in zip(gateways, combinations, strict=True)
         }
         return {f"{label}: {name}": figure for label, run in runs.items() for name, figure in run.result().items()}
+
+
+def failing_worker(binary: Path, seconds: float = 300) -> Figures:
+    """A service refuses one of three workers or does not answer it, at 0.5 and 200 calls a second. Takes 30 minutes."""
+    figures = run_together(binary, list(itertools.product(FAULTS, [0.5], NEEDING_SHARES)), seconds)
+    for combination in itertools.product(FAULTS, [200], NEEDING_SHARES):
+        figures |= run_together(binary, [combination], seconds)
+    return figures
