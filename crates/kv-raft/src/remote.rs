@@ -38,7 +38,7 @@ impl GroupHost {
                     LocalAttempt::Finished(reply) => return reply,
                     LocalAttempt::Abandoned(error) => Err(error),
                 },
-                None => self.execute_remotely(group, &request).await,
+                None => self.execute_remotely(group, &mut request, deadline).await,
             };
             let error = match reply {
                 Err(error) if may_have_written || is_worth_a_retry(error.code()) => error,
@@ -53,8 +53,13 @@ impl GroupHost {
         }
     }
 
-    /// Asks the nodes with a replica one after the other.
-    async fn execute_remotely(&self, group: GroupId, request: &StoreRequest) -> Result<StoreReply, StoreError> {
+    /// Asks the nodes with a replica one after the other. They share the time until `deadline`.
+    async fn execute_remotely(
+        &self,
+        group: GroupId,
+        request: &mut StoreRequest,
+        deadline: Instant,
+    ) -> Result<StoreReply, StoreError> {
         let mut failure = StoreError::new(Code::Unavailable, "no node with a replica of the store is known");
         for node in self.order_replicas(group) {
             match self.context.peers.execute(node, request).await {
@@ -69,6 +74,10 @@ impl GroupHost {
                     self.last_answered.lock().insert(group, node);
                     return decided;
                 }
+            }
+            request.timeout = deadline.saturating_duration_since(Instant::now());
+            if request.timeout.is_zero() {
+                break;
             }
         }
         Err(failure)

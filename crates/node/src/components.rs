@@ -273,7 +273,7 @@ fn build_worker(
         vault: base.vault(),
         catalog: context.catalog.clone(),
         view: context.view.clone(),
-        lenders: Arc::new(RemoteLenders { me: context.me, peers: context.connect_workers() }),
+        lenders: Arc::new(RemoteLenders { me: context.me, peers: context.connect_for_calls() }),
         clock: Arc::clone(&context.clock),
     };
     Worker::new(base.settings.tune.worker.clone(), parts)
@@ -304,7 +304,7 @@ fn build_router(
     worker: &Arc<Worker>,
     picture_host: &Arc<PictureHost>,
 ) -> Arc<Router> {
-    let peers = context.connect_workers();
+    let peers = context.connect_for_calls();
     let local = || LocalWorker { invoke: picture_host.clone(), load: load_source(worker) };
     let remote = move |node| {
         let node = Arc::new(RemoteNode::new(node, peers.clone()));

@@ -45,8 +45,8 @@ impl NodeContext {
         PeerChannels::new(self.cluster, Arc::clone(&self.network), self.address_book.clone())
     }
 
-    /// The same for the calls of functions.
-    pub(crate) fn connect_workers(&self) -> PeerChannels {
+    /// The same for calls of functions and stores.
+    pub(crate) fn connect_for_calls(&self) -> PeerChannels {
         PeerChannels::for_calls(self.cluster, Arc::clone(&self.network), self.address_book.clone())
     }
 

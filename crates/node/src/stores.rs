@@ -37,7 +37,7 @@ pub(crate) fn build_group_host(
         view: context.view.clone(),
         network: consensus.member_network(context.connect_peers()),
         registry: Arc::clone(consensus.groups()),
-        peers: StoresClient::new(context.connect_peers()),
+        peers: StoresClient::new(context.connect_for_calls()),
         clock: Arc::clone(&context.clock),
         call_accounting: onrush_workflows::ACCOUNTING,
         add_detector: Arc::new(move |group, detector| detectors.add_rollback_detector(group, detector)),

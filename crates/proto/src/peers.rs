@@ -113,8 +113,8 @@ impl PeerChannels {
         Self::with_options(cluster, network, find, DEFAULT_OPTIONS)
     }
 
-    /// Channels that notice a broken link sooner. Other requests have a short time limit, but a call may take minutes,
-    /// and only the connection's failure ends its client's wait.
+    /// Channels that notice a broken link sooner. Other requests have a short time limit. A call of a function or a
+    /// store may take long, and only the connection's failure lets it end or go to another node.
     pub fn for_calls(cluster: ClusterId, network: Arc<dyn Network>, find: Arc<dyn FindPeer>) -> Self {
         let options = ConnectionOptions { ping_interval: Duration::from_secs(3), ..DEFAULT_OPTIONS };
         Self::with_options(cluster, network, find, options)
@@ -264,7 +264,7 @@ async fn connect_any(
             Ok(Ok(connection)) => return Ok(hyper_util::rt::TokioIo::new(connection)),
             Ok(Err(error)) => last = error,
             Err(_) => {
-                let why = format!("{address} did not answer within {share:?}");
+                let why = format!("{address} did not answer within {share:.1?}");
                 last = std::io::Error::new(std::io::ErrorKind::TimedOut, why);
             }
         }
