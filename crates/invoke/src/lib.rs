@@ -37,7 +37,7 @@ pub use self::{
     invocation::{CallTarget, Fallback, Invocation, UPGRADE},
     parent_call::{CallStart, ParentCall},
     path::FunctionPath,
-    permit_loan::{LendPermit, LentPermit, PermitRequest},
+    permit_loan::{HeldPermits, LentPermit, PermitPeer, PermitRequest},
     reply::{EarlierVersion, LoadReport, Reply},
     sharing::{
         CacheOptions, CoalesceOptions, Compression, CompressionLevel, ContentCoding, SharingKey, SharingOptions,

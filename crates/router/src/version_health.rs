@@ -158,6 +158,7 @@ pub(crate) const fn describe_failure(failure: Failure) -> &'static str {
         Failure::Error => "calls fail there",
         Failure::Timeout => "calls time out there",
         Failure::Overdue => "calls hang there until their clients leave",
+        Failure::Hanging => "calls hang there",
         Failure::CannotStart => "it does not start there",
         Failure::Behind => "its catalog is behind",
     }

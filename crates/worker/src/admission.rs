@@ -273,6 +273,17 @@ impl AdmissionController {
         }
     }
 
+    /// The permits that a function's calls hold, or that its queued calls are going to take.
+    pub(crate) fn count_used_permits(&self, function: &FunctionState) -> usize {
+        let queue = self.lock_queue();
+        let running = function.running.get();
+        let wanted = function.with_background().map(|kind| match queue.count_calls(kind) {
+            0 => running,
+            queued => kind.concurrency_cap().min(running + queued),
+        });
+        wanted.fold(running, usize::max)
+    }
+
     /// Whether calls of other functions hold permits.
     pub(crate) fn has_rivals_of(&self, function: &FunctionState) -> bool {
         self.counts.snapshot().running() > function.running.get()

@@ -40,10 +40,8 @@ impl NodeSet {
     }
 
     fn share_of(&self, cap: u32, function: &FunctionName, me: NodeId) -> u32 {
-        // A draining node does not count as serving, but calls that still reach it have the same share as before; and
-        // if gossip shows no node, this one is alone.
-        let with_me: Vec<_> = self.nodes.iter().copied().filter(|node| *node != me).chain([me]).collect();
-        share_of_cap(cap, function, &with_me, me)
+        // If gossip shows no node that serves, this one is alone.
+        if self.nodes.is_empty() { cap } else { share_of_cap(cap, function, &self.nodes, me) }
     }
 }
 
@@ -88,6 +86,12 @@ impl ServingNodes {
     /// This node's share of a cap that its catalog may not know.
     pub(crate) fn share_of_cap(&self, cap: u32, function: &FunctionName) -> usize {
         self.known_nodes().map_or(0, |current| current.share_of(cap, function, self.me) as usize)
+    }
+
+    /// Whether this cap leaves each worker at most one permit, and there are several workers.
+    pub(crate) fn has_single_permits(&self, cap: u32) -> bool {
+        let count = self.current.read().nodes.len();
+        count > 1 && count >= cap as usize
     }
 
     fn known_nodes(&self) -> Option<RwLockReadGuard<'_, NodeSet>> {

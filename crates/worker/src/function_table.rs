@@ -11,7 +11,13 @@ use std::{
 
 use onrush_types::{FunctionName, Label};
 
-use crate::{adaptive_limit::AdaptiveLimit, call_ages::CallAges, moving_average::MovingAverage};
+use crate::{
+    adaptive_limit::AdaptiveLimit,
+    call_ages::CallAges,
+    hang_detector::{HangDetector, is_hang},
+    moving_average::MovingAverage,
+    share_claim::ShareClaim,
+};
 
 /// Under contention, asynchronous calls get a twentieth of what the synchronous calls of a namespace get.
 const BACKGROUND_WEIGHT: i64 = 20;
@@ -23,6 +29,9 @@ pub(crate) struct FunctionState {
     pub(crate) id: u64,
     pub(crate) namespace: Arc<NamespaceState>,
     pub(crate) running: Arc<RunningCalls>,
+    /// Used only in the state that the table returns, for all kinds.
+    pub(crate) claim: ShareClaim,
+    pub(crate) hangs: HangDetector,
     /// The asynchronous calls of the function; set by the first one.
     background: OnceLock<Arc<Self>>,
     /// The calls that run on the shares of other workers; set by the first one.
@@ -146,6 +155,11 @@ impl RunningCalls {
         self.count.load(Ordering::SeqCst)
     }
 
+    /// How many of them are lent, at most.
+    pub(crate) fn lent(&self) -> usize {
+        self.loans.load(Ordering::SeqCst).min(self.get())
+    }
+
     fn loan_limit(&self) -> usize {
         if self.loans.load(Ordering::SeqCst) > 0 { self.lent_share.load(Ordering::SeqCst) } else { usize::MAX }
     }
@@ -166,6 +180,8 @@ impl FunctionState {
             id,
             namespace,
             running,
+            claim: ShareClaim::default(),
+            hangs: HangDetector::default(),
             background: OnceLock::new(),
             borrowing: OnceLock::new(),
             concurrency_cap: AtomicUsize::new(usize::MAX),
@@ -195,8 +211,20 @@ impl FunctionState {
 
     /// This kind of calls, and the other kinds of which there were any.
     pub(crate) fn kinds(&self) -> impl Iterator<Item = &Self> {
-        let synchronous = std::iter::once(self).chain(self.borrowing.get().map(Arc::as_ref));
-        synchronous.flat_map(|kind| std::iter::once(kind).chain(kind.background.get().map(Arc::as_ref)))
+        std::iter::once(self).chain(self.borrowing.get().map(Arc::as_ref)).flat_map(Self::with_background)
+    }
+
+    /// The kinds that hold the same permits as this one.
+    pub(crate) fn with_background(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.background.get().map(Arc::as_ref))
+    }
+
+    /// Whether a call hangs now, or has recently done so until its deadline.
+    pub(crate) fn is_hanging(&self) -> bool {
+        self.kinds().any(|kind| {
+            let usual = kind.residence_time.get();
+            kind.hangs.has_hung_recently() || (!usual.is_zero() && is_hang(kind.ages.oldest(), usual))
+        })
     }
 
     /// The id of the function's other kind of calls.

@@ -25,8 +25,10 @@ mod queue; // the waiting calls
 mod wait_estimate; // how long one more call would wait
 
 mod cap_share; // this node's share of a function's cluster-wide cap
+mod hang_detector; // whether a function's calls hang here
 mod prefetch; // which versions are prepared before their first call
 mod secrets;
+mod share_claim; // how much of a share the other workers have left
 mod version_cache; // prepared versions
 mod version_fallback; // what runs a call while its version is being prepared
 

@@ -120,6 +120,10 @@ impl CallPermit {
         self
     }
 
+    pub(crate) const fn has_loan(&self) -> bool {
+        self.loan.is_some()
+    }
+
     pub(crate) fn function(&self) -> &FunctionState {
         &self.function
     }
@@ -290,6 +294,10 @@ impl Drop for CallPermit {
             }
             PermitState::Refused => return self.admission.notify_if_idle(),
         };
+        if self.is_listed && self.deadline.is_some_and(|deadline| deadline <= now) {
+            let waited = now.saturating_duration_since(self.since);
+            self.function.hangs.record_timeout(waited, self.function.residence_time.get());
+        }
         if !self.compute_time.is_zero() {
             self.record_call(now);
         }

@@ -139,6 +139,11 @@ impl<T> CallQueue<T> {
         self.backlog
     }
 
+    /// How many calls of this function wait for a permit.
+    pub(crate) fn count_calls(&self, function: &FunctionState) -> usize {
+        self.functions.get(&function.id).map_or(0, |queue| queue.queued.len())
+    }
+
     /// The number of functions whose queue is an overload.
     pub(crate) fn overloaded_functions(&self) -> usize {
         self.functions.values().filter(|queue| queue.overload.mode() == QueueMode::Overloaded).count()

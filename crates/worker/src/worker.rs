@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use http::{Method, Response};
 use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery};
 use onrush_invoke::{
-    Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LendPermit, LoadReport, Reached,
+    Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, PermitPeer, Reached,
     Reply, UPGRADE, WorkerTiming, box_future, to_micros_u32,
 };
 use onrush_runtime::{CallLife, Prepared, Runtime};
@@ -23,6 +23,7 @@ use crate::{
     admission::{AdmissionController, AdmissionRequest, QueueReservation, is_recursive, nested_depth},
     cap_share::ServingNodes,
     config::Config,
+    function_table::FunctionState,
     limits::AdmissionLimits,
     load_meter::LoadMeter,
     logs::{LogDirectory, LogRing},
@@ -40,6 +41,7 @@ use crate::{
 
 mod background;
 mod loans; // permits that are borrowed from other workers, or lent to them
+mod shares; // when a call may run on this node's own share of a cap
 
 pub use self::background::RunError;
 
@@ -60,7 +62,7 @@ pub struct WorkerParts {
     /// The cluster view: the concurrency caps of functions are divided over the nodes that serve calls.
     pub view: watch::Receiver<Arc<ClusterView>>,
     /// The other workers, whose shares of these caps a call may borrow.
-    pub lenders: Arc<dyn LendPermit>,
+    pub lenders: Arc<dyn PermitPeer>,
     /// Dates log lines.
     pub clock: Arc<dyn WallClock>,
     /// Where log lines are stored; with none, they are only in memory.
@@ -78,7 +80,7 @@ pub struct Worker {
     catalog: watch::Receiver<Arc<Catalog>>,
     view: watch::Receiver<Arc<ClusterView>>,
     serving_nodes: ServingNodes,
-    lenders: Arc<dyn LendPermit>,
+    lenders: Arc<dyn PermitPeer>,
     admission: Arc<AdmissionController>,
     load_meter: LoadMeter,
     open_streams: OpenStreams,
@@ -245,55 +247,33 @@ impl Worker {
     }
 
     async fn serve(&self, mut call: Invocation, progress: &CallProgress) -> Result<Reply, InvokeError> {
-        let buffered_bytes = call.request.body().whole_len();
-        let depth = nested_depth(&call);
         let known = self.find_version(&call.target);
         let ready = known.as_ref().and_then(|version| Some((version, version.prepared()?)));
+        let ready = ready.filter(|(version, _)| self.is_share_ready(&call.target, version));
         // References where possible, because all cores share the reference count.
         let selected;
-        let mut has_loan = false;
-        let (version, prepared, permit, earlier_version) = match ready.filter(|_| call.target.lender.is_none()) {
+        // The waits are boxed, because they would enlarge the future of all calls.
+        let (version, prepared, permit) = match ready {
             Some((version, prepared)) => {
-                let request = self.admission_request(&call, version, prepared, has_loan);
-                let permit = match depth.filter(|_| self.admission.lacks_permit(&request)) {
+                let request = self.admission_request(&call, version, prepared, false);
+                let permit = match nested_depth(&call).filter(|_| self.admission.lacks_permit(&request)) {
                     Some(depth) => {
                         let reservation = self.admission.reserve(&call.target.function, request.body_bytes)?;
                         Box::pin(self.admit_nested(&call.target.function, &request, depth, reservation)).await?
                     }
                     None => self.admission.admit(&request)?,
                 };
-                (version, prepared, permit, None)
+                (version, prepared, permit)
             }
             None => {
-                // Reserved first, so that calls which wait for the catalog, a version or a loan are bounded as well.
-                let reservation = self.admission.reserve(&call.target.function, buffered_bytes.unwrap_or(0))?;
-                // The waits are boxed, because they would enlarge the future of all calls.
-                let requested = match known {
-                    Some(version) => version,
-                    None => Box::pin(self.await_version(&call.target)).await?,
-                };
-                let ReadyVersion { version, prepared } =
-                    Box::pin(self.versions.select_ready(&requested, call.target.fallback)).await?;
-                let loan = Box::pin(self.borrow_permit(Self::permit_request(&call, &version))).await?;
-                has_loan = loan.is_some();
-                let request = self.admission_request(&call, &version, &prepared, has_loan);
-                let permit = match depth.filter(|_| self.admission.lacks_permit(&request)) {
-                    Some(depth) => {
-                        Box::pin(self.admit_nested(&call.target.function, &request, depth, reservation)).await?
-                    }
-                    None => reservation.admit(&request)?,
-                };
-                let number = version.definition.number;
-                let is_earlier = number != requested.definition.number;
-                selected = ReadyVersion { version, prepared };
-                (
-                    &selected.version,
-                    &selected.prepared,
-                    permit.with_loan(loan),
-                    is_earlier.then_some(EarlierVersion(number)),
-                )
+                let permit;
+                (selected, permit) = Box::pin(self.admit_when_ready(&mut call, known)).await?;
+                (&selected.version, &selected.prepared, permit)
             }
         };
+        let number = version.definition.number;
+        let earlier_version = (number != call.target.version).then_some(EarlierVersion(number));
+        let has_loan = permit.has_loan();
         let max_calls = || self.max_calls(version, prepared.max_capacity(), has_loan);
         let streams = self.open_streams.check_request(&call, permit.function(), max_calls)?;
         progress.set_admitted(permit.ticket());
@@ -308,6 +288,37 @@ impl Worker {
             response.extensions_mut().insert(earlier_version);
         }
         Ok(Reply { response, node: Arc::clone(&self.node_name), load: self.admission.load() })
+    }
+
+    /// Admits a call that has to wait for the catalog, its version, or other workers. `call` is exclusive only because
+    /// its body cannot be shared between threads.
+    async fn admit_when_ready(
+        &self,
+        call: &mut Invocation,
+        known: Option<Arc<CachedVersion>>,
+    ) -> Result<(ReadyVersion, CallPermit), InvokeError> {
+        // Reserved first, so that the calls which wait are bounded as well.
+        let name = call.target.function.clone();
+        let reservation = self.admission.reserve(&name, call.request.body().whole_len().unwrap_or(0))?;
+        let requested = match known {
+            Some(version) => version,
+            None => self.await_version(&call.target).await?,
+        };
+        let ready = self.versions.select_ready(&requested, call.target.fallback).await?;
+        self.refuse_if_hanging(&call.target, &ready.version)?;
+        let permit_request = Self::permit_request(call, &ready.version);
+        let loan = self.borrow_permit(permit_request).await?;
+        if let Some(cap) = ready.version.concurrency_cap().filter(|_| loan.is_none()) {
+            self.claim_share(&name, self.function_of(&ready.version), cap).await;
+        }
+
+        let request = self.admission_request(call, &ready.version, &ready.prepared, loan.is_some());
+        let depth = nested_depth(call).filter(|_| self.admission.lacks_permit(&request));
+        let permit = match depth {
+            Some(depth) => self.admit_nested(&name, &request, depth, reservation).await?,
+            None => reservation.admit(&request)?,
+        };
+        Ok((ready, permit.with_loan(loan)))
     }
 
     async fn admit_nested(
@@ -332,7 +343,7 @@ impl Worker {
     ) -> AdmissionRequest<'a> {
         let buffered_bytes = call.request.body().whole_len();
         let limits = &version.definition.spec.limits;
-        let function = version.function_state.get_or_init(|| self.admission.function(&call.target.function));
+        let function = self.function_of(version);
         let (function, concurrency_cap) = if has_loan {
             (function.borrowing(), prepared.capacity())
         } else {
@@ -350,11 +361,8 @@ impl Worker {
         }
     }
 
-    /// How many calls of a version may run on this node, if its runtime has this capacity.
-    fn concurrency_cap(&self, version: &CachedVersion, capacity: usize) -> usize {
-        let has_cap = version.concurrency_cap().is_some();
-        let cap_share = if has_cap { self.serving_nodes.share_of(version) } else { usize::MAX };
-        cap_share.min(capacity)
+    fn function_of<'a>(&self, version: &'a CachedVersion) -> &'a Arc<FunctionState> {
+        version.function_state.get_or_init(|| self.admission.function(&version.definition.function))
     }
 
     /// The requested version, if this node's catalog is recent enough and contains it.

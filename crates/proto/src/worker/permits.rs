@@ -1,4 +1,4 @@
-//! Loans of permits between workers. Each loan is one stream.
+//! Loans and counts of permits between workers. Each loan is one stream.
 
 use std::{future::ready, sync::Arc, time::Duration};
 
@@ -7,11 +7,12 @@ use futures::{
     future::OptionFuture,
     stream::{self, BoxStream},
 };
-use onrush_invoke::{Deadline, InvokeError, LendPermit, LentPermit, PermitRequest};
-use onrush_types::{ClusterId, ClusterView, Code, NodeId};
+use onrush_invoke::{Deadline, HeldPermits, InvokeError, LentPermit, PermitPeer, PermitRequest};
+use onrush_types::{ClusterId, ClusterView, Code, FunctionName, NodeId};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
+    time::timeout,
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -30,9 +31,12 @@ use crate::{
     peers::{PeerChannels, check_identity},
 };
 
+/// Calls wait for the count, so a broken link to one worker must not take their whole time.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Lends the permits of this node's worker to other nodes.
 pub struct PermitsService {
-    worker: Arc<dyn LendPermit>,
+    worker: Arc<dyn PermitPeer>,
     cluster: ClusterId,
     view: watch::Receiver<Arc<ClusterView>>,
 }
@@ -40,7 +44,7 @@ pub struct PermitsService {
 impl PermitsService {
     /// The gRPC service for this worker.
     pub fn server(
-        worker: Arc<dyn LendPermit>,
+        worker: Arc<dyn PermitPeer>,
         cluster: ClusterId,
         view: watch::Receiver<Arc<ClusterView>>,
     ) -> PermitsServer<Self> {
@@ -92,6 +96,15 @@ impl Permits for PermitsService {
         let end = stream::once(OptionFuture::from(holder)).filter_map(|_| ready(None));
         Ok(Response::new(stream::iter([Ok(pb::LendReply { refusal })]).chain(end).boxed()))
     }
+
+    async fn count_held(&self, request: Request<pb::CountHeldRequest>) -> Result<Response<pb::CountHeldReply>, Status> {
+        let me = self.view.borrow().me;
+        check_identity(&request, self.cluster, me)?;
+        let pb::CountHeldRequest { function, cap } = request.into_inner();
+        let function = decode_name(function)?;
+        let HeldPermits { own, lent, borrowed } = self.worker.count_held(me, &function, cap).await;
+        Ok(Response::new(pb::CountHeldReply { own, lent, borrowed }))
+    }
 }
 
 /// The workers of the other nodes.
@@ -132,7 +145,7 @@ impl RemoteLenders {
 }
 
 #[tonic::async_trait]
-impl LendPermit for RemoteLenders {
+impl PermitPeer for RemoteLenders {
     async fn lend(&self, request: PermitRequest) -> Result<LentPermit, InvokeError> {
         let (reply, permit) = self.open_loan(&request).await.map_err(|status| {
             let node = self.peers.name_of(request.lender);
@@ -140,5 +153,15 @@ impl LendPermit for RemoteLenders {
             InvokeError::refused(Code::Unavailable, why).retry_after(Duration::from_secs(1))
         })?;
         reply.refusal.map_or(Ok(permit), |refusal| Err(decode_error(refusal)))
+    }
+
+    async fn count_held(&self, node: NodeId, function: &FunctionName, cap: u32) -> HeldPermits {
+        let Ok(channel) = self.peers.channel(node) else { return HeldPermits::default() };
+        let request = pb::CountHeldRequest { function: Some(encode_name(function)), cap };
+        let Ok(Ok(reply)) = timeout(COUNT_TIMEOUT, PermitsClient::new(channel).count_held(request)).await else {
+            return HeldPermits::default();
+        };
+        let pb::CountHeldReply { own, lent, borrowed } = reply.into_inner();
+        HeldPermits { own, lent, borrowed }
     }
 }

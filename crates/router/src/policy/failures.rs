@@ -52,12 +52,14 @@ pub enum Failure {
     CannotStart,
     /// The worker's catalog lacks the version. The next call would fail too.
     Behind,
+    /// The worker leaves the calls of a function with a low `concurrency` to others, because they hang there.
+    Hanging,
 }
 
 impl Failure {
     /// Whether the worker runs no calls of the version at all.
     const fn is_conclusive(self) -> bool {
-        matches!(self, Self::CannotStart | Self::Behind)
+        matches!(self, Self::CannotStart | Self::Behind | Self::Hanging)
     }
 }
 

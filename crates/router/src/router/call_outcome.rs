@@ -74,8 +74,11 @@ impl<'a> SentCall<'a> {
     pub(super) fn record_error(&mut self, error: &InvokeError) {
         self.has_outcome = true;
         let failure = match error.code {
+            Code::Behind if error.is_start_failure() => Failure::Hanging,
             _ if error.is_start_failure() => Failure::CannotStart,
             Code::Behind if !self.may_be_unready => Failure::Behind,
+            // It has waited in the queue of its lender.
+            Code::DeadlineExceeded if self.is_borrowing && error.reached == Reached::NotSent => return,
             Code::DeadlineExceeded => Failure::Timeout,
             // The worker does not reach its lender.
             Code::Unavailable if self.is_borrowing && !is_connect_failure(error) => Failure::Error,
@@ -91,7 +94,7 @@ impl<'a> SentCall<'a> {
         let waited = to_micros(now.saturating_duration_since(self.started_at));
         if now >= self.deadline.instant() {
             self.record(Some(Failure::Timeout), now);
-        } else if !self.is_upload && waited >= self.router.model.overdue_after(self.version) {
+        } else if !self.is_upload && !self.is_borrowing && waited >= self.router.model.overdue_after(self.version) {
             self.record(Some(Failure::Overdue), now);
         }
     }

@@ -31,6 +31,8 @@ enum Behavior {
     ReadAndFail(InvokeError),
     /// Is not ready: refuses calls that may go to another node, and serves the others.
     Prepare,
+    /// The same, because calls have hung there.
+    Hang,
 }
 
 struct TestNode {
@@ -103,12 +105,17 @@ impl Invoke for TestNode {
             Behavior::Prepare if may_refuse => {
                 return Err(InvokeError::refused(Code::Behind, "not ready").with_load(load));
             }
+            Behavior::Hang if may_refuse => {
+                let mut refusal = InvokeError::refused(Code::Behind, "calls hang").with_load(load);
+                refusal.origin = onrush_types::Origin::Function;
+                return Err(refusal);
+            }
             Behavior::Fail(error) => return Err(error),
             Behavior::ReadAndFail(error) => {
                 body.frame().await.unwrap().unwrap();
                 return Err(error);
             }
-            Behavior::Echo | Behavior::Prepare => {}
+            Behavior::Echo | Behavior::Prepare | Behavior::Hang => {}
         }
         if self.is_endless.load(Ordering::SeqCst) {
             body = Body::stream(StreamBody::new(stream::pending::<Result<http_body::Frame<_>, BodyError>>()));

@@ -1,7 +1,7 @@
 //! The worker's background work: it follows the catalog and the cluster view, prepares new versions, and watches
 //! memory.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use onrush_catalog::Catalog;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -12,6 +12,9 @@ use crate::{
     load_meter::SAMPLE_INTERVAL, memory_pressure::monitor_memory, prefetch::newest_functions,
     process_clock::ProcessClock,
 };
+
+/// After a pause of this node that is so long, the others may have taken it for dead, and used its shares.
+const LONG_PAUSE: Duration = Duration::from_secs(2);
 
 /// Why the worker's background work ended early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -56,6 +59,9 @@ impl Worker {
 
             for version in self.versions.called_versions() {
                 let Some((function, prepared)) = version.function_state.get().zip(version.prepared()) else { continue };
+                if elapsed > SAMPLE_INTERVAL + LONG_PAUSE {
+                    function.claim.shrink(0);
+                }
                 let cap = self.concurrency_cap(&version, prepared.capacity());
                 function.kinds().for_each(|kind| self.admission.raise_cap(kind, cap));
             }

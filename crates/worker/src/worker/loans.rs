@@ -1,12 +1,12 @@
 //! Loans of permits. The shares of a function's `concurrency` never move because a worker fails its calls or is behind:
-//! another worker runs the call, and the first one counts it. So the cap holds at every moment.
+//! another worker runs the call, and the first one counts it.
 
 use std::{future::poll_fn, time::Duration};
 
 use async_trait::async_trait;
-use onrush_invoke::{Invocation, InvokeError, LendPermit, LentPermit, PermitRequest, Reached};
+use onrush_invoke::{HeldPermits, Invocation, InvokeError, LentPermit, PermitPeer, PermitRequest, Reached};
 use onrush_runtime::Permit as _;
-use onrush_types::Code;
+use onrush_types::{Code, FunctionName, NodeId};
 
 use super::Worker;
 use crate::{
@@ -63,12 +63,16 @@ impl Worker {
 }
 
 #[async_trait]
-impl LendPermit for Worker {
+impl PermitPeer for Worker {
     async fn lend(&self, request: PermitRequest) -> Result<LentPermit, InvokeError> {
+        let late = |_| deadline_error(Reached::NotSent);
         let function = self.admission.function(&request.function);
-        let share = self.serving_nodes.share_of_cap(request.cap, &request.function);
-        let guard = LoanGuard::new(&function.running, share);
-        let mut permit = self.admission.admit(&AdmissionRequest {
+        let reservation = self.admission.reserve(&request.function, 0)?;
+        let share = request.deadline.bound(self.claim_share(&request.function, &function, request.cap)).await;
+        let share = share.map_err(late)?;
+        // Without a share, nothing is lent, and the calls that wait here must not be held up.
+        let guard = (share > 0).then(|| LoanGuard::new(&function.running, share));
+        let mut permit = reservation.admit(&AdmissionRequest {
             function: if request.is_background { function.background() } else { &function },
             concurrency_cap: share,
             body_bytes: 0,
@@ -79,10 +83,15 @@ impl LendPermit for Worker {
             is_streaming: true,
             attempt: 1,
         })?;
-        let turn = request.deadline.bound(poll_fn(|cx| permit.poll_compute(cx))).await;
-        turn.unwrap_or_else(|_| Err(deadline_error(Reached::NotSent)))?;
+        request.deadline.bound(poll_fn(|cx| permit.poll_compute(cx))).await.map_err(late)??;
         permit.pause();
         // The guard is dropped first, so that the end of the permit starts all calls that may then run.
         Ok(Box::new((guard, permit)))
+    }
+
+    async fn count_held(&self, _: NodeId, name: &FunctionName, cap: u32) -> HeldPermits {
+        let function = self.admission.function(name);
+        let announced = function.claim.shrink(self.serving_nodes.share_of_cap(cap, name));
+        self.count_held_here(&function, announced)
     }
 }

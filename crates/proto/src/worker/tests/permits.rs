@@ -1,6 +1,6 @@
 //! Loans of permits, over a link that can break.
 
-use onrush_invoke::{LendPermit, LentPermit, PermitRequest};
+use onrush_invoke::{HeldPermits, LentPermit, PermitPeer, PermitRequest};
 use onrush_types::ClusterView;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -14,9 +14,13 @@ use crate::worker::{PermitsService, RemoteLenders};
 struct Share(Arc<Semaphore>);
 
 #[async_trait]
-impl LendPermit for Share {
+impl PermitPeer for Share {
     async fn lend(&self, _: PermitRequest) -> Result<LentPermit, InvokeError> {
         Ok(Box::new(Arc::clone(&self.0).acquire_owned().await.unwrap()))
+    }
+
+    async fn count_held(&self, _: NodeId, _: &FunctionName, cap: u32) -> HeldPermits {
+        HeldPermits { own: cap, lent: u32::from(self.0.available_permits() == 0), borrowed: 0 }
     }
 }
 
@@ -25,7 +29,7 @@ struct Loan {
     share: Arc<Semaphore>,
     permit: LentPermit,
     link: JoinHandle<()>,
-    _lenders: RemoteLenders,
+    lenders: RemoteLenders,
     _view: watch::Sender<Arc<ClusterView>>,
 }
 
@@ -47,14 +51,15 @@ async fn borrow(deadline: Deadline) -> Loan {
     let function = call(Body::empty()).target.function;
     let request = PermitRequest { lender: WORKER, function, cap: 1, deadline, is_background: false };
     let permit = lenders.lend(request).await.unwrap();
-    Loan { share, permit, link, _lenders: lenders, _view: view }
+    Loan { share, permit, link, lenders, _view: view }
 }
 
 #[tokio::test]
 async fn a_permit_returns_when_its_borrower_drops_it() {
     let deadline = Deadline::after(Duration::from_secs(60));
     let loan = borrow(deadline).await;
-    assert_eq!(loan.share.available_permits(), 0);
+    let held = loan.lenders.count_held(WORKER, &call(Body::empty()).target.function, 2).await;
+    assert_eq!(held, HeldPermits { own: 2, lent: 1, borrowed: 0 });
     drop(loan.permit);
     drop(loan.share.acquire().await.unwrap());
     assert!(!deadline.has_passed());

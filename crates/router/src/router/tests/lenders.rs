@@ -78,6 +78,22 @@ async fn a_worker_that_cannot_reach_its_lender_is_avoided() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_call_fails_if_workers_refuse_because_calls_hang_there() {
+    let (cluster, holder) = capped_cluster(1, ClusterVersion::NEWEST).await;
+    cluster.node(holder).set(Behavior::Hang);
+    for _ in 0..3 {
+        assert_eq!(cluster.count_failures(20).await, 0);
+        tokio::time::advance(Duration::from_secs(5)).await;
+    }
+    assert_eq!(cluster.loans(), [holder; 60]);
+    let avoided: Vec<_> = cluster.router.avoided_workers().into_iter().map(|it| (it.worker, it.reason)).collect();
+    assert_eq!(avoided, [(holder, "calls hang there".to_owned())]);
+
+    cluster.nodes.iter().for_each(|node| node.set(Behavior::Hang));
+    assert_eq!(cluster.count_failures(20).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_that_the_holder_refuses_for_load_asks_for_no_loan() {
     let (cluster, holder) = capped_cluster(1, ClusterVersion::NEWEST).await;
     cluster.node(holder).set(overloaded());

@@ -2,20 +2,27 @@
 
 use futures::future::{join, join_all};
 use onrush_catalog::cap_holders;
-use onrush_invoke::{LentPermit, PermitRequest};
+use onrush_invoke::{HeldPermits, LentPermit, PermitRequest};
 use tokio::time::sleep;
 
 use super::*;
+
+mod moving_shares;
 
 /// The other worker. Without one, it never answers.
 #[derive(Default)]
 pub(super) struct TestLender(OnceLock<Arc<Worker>>);
 
 #[async_trait]
-impl LendPermit for TestLender {
+impl PermitPeer for TestLender {
     async fn lend(&self, request: PermitRequest) -> Result<LentPermit, InvokeError> {
         let Some(worker) = self.0.get() else { return std::future::pending().await };
         worker.lend(request).await
+    }
+
+    async fn count_held(&self, node: NodeId, function: &FunctionName, cap: u32) -> HeldPermits {
+        let Some(worker) = self.0.get() else { return HeldPermits::default() };
+        worker.count_held(node, function, cap).await
     }
 }
 
@@ -48,6 +55,7 @@ async fn unconnected_workers(cap: u32) -> Workers {
 async fn workers(cap: u32) -> Workers {
     let workers = unconnected_workers(cap).await;
     workers.borrower.lender.0.get_or_init(|| Arc::clone(&workers.lender.worker));
+    workers.lender.lender.0.get_or_init(|| Arc::clone(&workers.borrower.worker));
     workers
 }
 
