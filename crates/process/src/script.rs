@@ -19,7 +19,7 @@ use self::engine_cache::EngineCache;
 pub(crate) use self::{
     call_token::CallTokens,
     engine_call::call_engine,
-    headers::{encode_location, hide_coding, refuse_stopped, restore_request},
+    headers::{encode_location, fail_fetch, hide_coding, refuse_stopped, restore_length, restore_request},
     tagged_log::TaggedLog,
 };
 use crate::{

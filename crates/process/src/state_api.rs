@@ -2,7 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use onrush_invoke::{Body, BodyError, Deadline, ParentCall, headers::depth::raise_depth};
 use onrush_server::IncomingBody;
@@ -56,6 +56,9 @@ impl ProgramAccess {
     ) -> Response<Body> {
         if let Some(response) = held.answer(&request) {
             return response;
+        }
+        if let Err(error) = script::restore_length(&mut request).await {
+            return script::fail_fetch(StatusCode::BAD_REQUEST, error.message);
         }
         if !is_outgoing {
             raise_depth(request.headers_mut(), parent.depth);

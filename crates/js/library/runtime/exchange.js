@@ -3,7 +3,7 @@
 import { host } from "../host.js";
 import { asBytes } from "../web/blob/bytes.js";
 import { Body, isContent, toReader } from "../web/fetch/body.js";
-import { getHeader, setDefaultHeader, setHeader } from "../web/fetch/header-list.js";
+import { deleteHeader, getHeader, setDefaultHeader, setHeader } from "../web/fetch/header-list.js";
 import { HostReader, writeBody } from "../web/fetch/host-body.js";
 import { FROM_STATE, Request } from "../web/fetch/request.js";
 import { stateOf } from "../web/fetch/response.js";
@@ -78,6 +78,8 @@ function sendStream(status, list, source, method) {
   if (reader.contentLength) setDefaultHeader(list, "content-length", reader.contentLength);
 
   if (method !== "HEAD") {
+    // The head alone would be a complete response, so a longer stream could not fail.
+    if (getHeader(list, "content-length") === "0" && reader.contentLength !== "0") deleteHeader(list, "content-length");
     const length = getHeader(list, "content-length");
     const id = reader instanceof HeldBody && length === reader.contentLength && reader.takeId();
     if (id) return void host.respond(status, [...list, HELD_HEADER, id], null);

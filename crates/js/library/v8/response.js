@@ -43,12 +43,19 @@ function markPending(response) {
  * Deno would cut a stream at its `content-length`. This one fails instead, and its end waits for the upload.
  * @param {globalThis.Response} response
  * @param {CallWork} work
+ * @returns {globalThis.Response}
  */
 function guardStream(response, work) {
   const body = /** @type {ReadableStream} */ (response.body);
   const declared = response.headers.get("content-length");
   const isLengthRight = declared === null || declared === Reflect.get(body, DECLARED_LENGTH);
   if (isLengthRight && work.upload?.hasEnded !== false) return response;
+  if (!isLengthRight && declared === "0") {
+    // The head alone would be a complete response, so a longer stream could not fail.
+    const chunked = new Response(body, response);
+    chunked.headers.delete("content-length");
+    return guardStream(chunked, work);
+  }
 
   let remaining = declared === null ? Number.NaN : Number(declared);
   /** @type {Uint8Array | undefined} */

@@ -51,6 +51,7 @@ let client;
 export async function fetch(input, init = undefined) {
   let request = new Request(input, init);
   if (!/^https?:/.test(request.url)) return await denoFetch(request);
+  if (init?.integrity) throw new TypeError("fetch does not support integrity; check the body with crypto.subtle");
   const url = SQL_URL.test(request.url) ? `${STATE_URL}/sql` : routeToOrigin(request.url, ownUrl());
   if (url !== request.url) request = new Request(url, request);
 

@@ -8,9 +8,11 @@ use http::{
         USER_AGENT,
     },
 };
-use onrush_invoke::{Body, InvokeError};
+use onrush_invoke::{Body, BodyError, InvokeError, announced_length};
 use onrush_runtime::CallStopped;
 use onrush_types::Code;
+
+use crate::bounded_body::refuse_excess;
 
 /// Of a response to a call: why the call has failed, as the name of a form's field.
 const FAILURE: HeaderName = HeaderName::from_static("x-onrush-failure");
@@ -24,7 +26,7 @@ const STREAM_LENGTH: HeaderName = HeaderName::from_static("x-onrush-content-leng
 /// Of a response to a request: its `content-encoding`.
 const CODING: HeaderName = HeaderName::from_static("x-onrush-content-encoding");
 
-/// Of a response to a request for another host: `fetch` fails, with the body as its reason.
+/// Of a response to a request: `fetch` fails, with the body as its reason.
 const FETCH_ERROR: HeaderName = HeaderName::from_static("x-onrush-fetch-error");
 
 /// The value of a header that the request does not have.
@@ -44,10 +46,6 @@ pub(crate) fn restore_request<B>(request: &mut Request<B>) -> bool {
             headers.remove(name);
         }
     }
-    let length = headers.remove(STREAM_LENGTH);
-    if let (Some(_), Some(length)) = (headers.remove(TRANSFER_ENCODING), length) {
-        headers.insert(CONTENT_LENGTH, length);
-    }
     headers.remove(HOST);
     if headers.remove(FOR_NODE).is_some() {
         return false;
@@ -60,17 +58,38 @@ pub(crate) fn restore_request<B>(request: &mut Request<B>) -> bool {
     true
 }
 
+/// Gives a streamed body the `content-length` that the script has declared. It fails if it has another length.
+pub(crate) async fn restore_length(request: &mut Request<Body>) -> Result<(), BodyError> {
+    let headers = request.headers_mut();
+    let (Some(_), Some(declared)) = (headers.remove(TRANSFER_ENCODING), headers.remove(STREAM_LENGTH)) else {
+        return Ok(());
+    };
+    headers.insert(CONTENT_LENGTH, declared);
+    let Some(length) = announced_length(headers) else { return Ok(()) };
+
+    let body = refuse_excess(std::mem::take(request.body_mut()), length, Code::BadRequest);
+    // An HTTP client does not read a body that is announced as empty.
+    let body = if length == 0 { Body::whole(Box::pin(body.collect(0)).await?) } else { body };
+    *request.body_mut() = body.expect_length(length, Code::BadRequest)?;
+    Ok(())
+}
+
+/// The response that makes the script's `fetch` throw.
+pub(crate) fn fail_fetch(status: StatusCode, reason: String) -> Response<Body> {
+    let mut response = Response::new(Body::from(reason));
+    response.headers_mut().insert(FETCH_ERROR, HeaderValue::from_static("true"));
+    *response.status_mut() = status;
+    response
+}
+
 /// The response to a request of a call that has timed out or was cancelled.
 pub(crate) fn refuse_stopped(is_outgoing: bool) -> Response<Body> {
     let message = CallStopped.to_string();
-    let mut response = if is_outgoing {
-        let mut response = Response::new(Body::from(message));
-        response.headers_mut().insert(FETCH_ERROR, HeaderValue::from_static("true"));
-        response
-    } else {
-        let document = serde_json::json!({ "code": Code::DeadlineExceeded.name(), "message": message });
-        Response::new(Body::from(document.to_string()))
-    };
+    if is_outgoing {
+        return fail_fetch(StatusCode::GATEWAY_TIMEOUT, message);
+    }
+    let document = serde_json::json!({ "code": Code::DeadlineExceeded.name(), "message": message });
+    let mut response = Response::new(Body::from(document.to_string()));
     *response.status_mut() = StatusCode::GATEWAY_TIMEOUT;
     response
 }
