@@ -1,4 +1,5 @@
-//! `concurrency-limit`: limits the calls that run at the same time.
+//! `concurrency-limit`: limits the requests that a gateway serves at the same time. Only a worker knows when a call
+//! ends, so the function's `concurrency` is the limit of calls (P20).
 
 use std::{
     num::NonZeroU32,
@@ -28,7 +29,7 @@ pub(crate) struct ConcurrencyLimit {
     running: Arc<AtomicU32>,
 }
 
-/// Counts one call against a concurrency limit until it is dropped, after the reply's last byte.
+/// Counts one request against a concurrency limit until it is dropped: after the reply's last byte, or with its client.
 #[derive(Debug)]
 pub struct ConcurrencyPermit {
     running: Arc<AtomicU32>,
@@ -51,11 +52,12 @@ impl Drop for ConcurrencyPermit {
 
 impl Filter for ConcurrencyLimit {
     const NAME: &'static str = "concurrency-limit";
-    const SUMMARY: &'static str = "Limits the concurrent calls through each gateway. A call counts until the last \
-        byte of its reply, a WebSocket until it is closed. Further calls get 503 with `Retry-After`.";
+    const SUMMARY: &'static str = "Limits the concurrent requests through each gateway. A request counts until the \
+        last byte of its reply or until its client leaves, and a WebSocket until it is closed. Further requests get \
+        503 with `Retry-After`. A call may outlast its request, so limit calls with the function's `concurrency`.";
     const EXAMPLE: &'static str = r#"{ use = "concurrency-limit", limit = 500 }"#;
     const PARAMETERS: &'static [FilterParameter] =
-        &[FilterParameter { name: "limit", form: "500", default: None, meaning: "concurrent calls, at least 1" }];
+        &[FilterParameter { name: "limit", form: "500", default: None, meaning: "concurrent requests, at least 1" }];
     type Settings = ConcurrencyLimitSettings;
 
     fn build(settings: ConcurrencyLimitSettings, _: &GatewayCount) -> Result<Self, Vec<FieldError>> {
@@ -64,7 +66,7 @@ impl Filter for ConcurrencyLimit {
 }
 
 impl ConcurrencyLimit {
-    /// The same limit, counting the calls that `previous` has admitted.
+    /// The same limit, counting the requests that `previous` has admitted.
     pub(crate) fn with_calls_of(&self, previous: &Self) -> Self {
         Self { limit: self.limit, running: Arc::clone(&previous.running) }
     }
@@ -74,8 +76,9 @@ impl ConcurrencyLimit {
         if self.running.try_update(Relaxed, Relaxed, increment).is_ok() {
             return Ok(ConcurrencyPermit { running: Arc::clone(&self.running), other: None });
         }
+        let limit = self.limit;
         let message =
-            format!("the route has reached its limit of {} concurrent calls (filter concurrency-limit)", self.limit);
+            format!("the route has reached its limit of {limit} concurrent requests (filter concurrency-limit)");
         Err(InvokeError::refused(Code::Overloaded, message).retry_after(Duration::from_secs(1)))
     }
 }

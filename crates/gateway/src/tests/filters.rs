@@ -198,6 +198,20 @@ async fn a_concurrency_permit_is_held_until_the_last_byte_of_the_reply() {
 }
 
 #[tokio::test]
+async fn a_concurrency_permit_ends_with_the_wait_of_its_client() {
+    let filters = json!([{ "use": "concurrency-limit", "limit": 1 }]);
+    let gateway = start_with_filters(filters, |call: Invocation| async move {
+        if call.request.uri().path() == "/r/slow" {
+            std::future::pending::<()>().await;
+        }
+        Ok(Response::new(Body::empty()))
+    });
+    let gateway = gateway.await;
+    assert_eq!(get(&gateway, "/r/slow", &[("x-onrush-timeout", "1")]).await.status, 504);
+    assert_eq!(get(&gateway, "/r/x", &[]).await.status, 200);
+}
+
+#[tokio::test]
 async fn a_route_can_lower_the_body_limit_and_the_timeout() {
     let filters = json!([{ "use": "body-limit", "size": 3 }, { "use": "timeout", "after": "50ms" }]);
     let gateway = start_with_filters(filters, |call: Invocation| async move {
