@@ -76,6 +76,25 @@ fn a_repeated_request_returns_its_first_outcome_and_has_no_effect() {
 }
 
 #[test]
+fn a_repeated_change_of_several_keys_has_one_outcome_although_the_keys_have_changed() {
+    let draw = |visitor: &str| {
+        let winner = Write { condition: Condition::Absent, ..set(visitor, "won") };
+        let bound = Write::new(key("stock"), Change::Check { min: Some(0), max: None });
+        proposal(1, vec![winner, add("stock", -1), bound])
+    };
+    let mut state = KeySpace::default();
+    state.apply(&proposal(1, vec![set("stock", "1")])).unwrap();
+    let draws = [draw("ada"), draw("ada"), draw("bob")];
+    let first = draws.each_ref().map(|draw| state.apply(draw).unwrap());
+    assert_matches!(&first, [Outcome::Written(_), Outcome::Conflict(_), Outcome::Refused { code: Code::Conflict, .. }]);
+
+    // Now each of them would succeed.
+    state.apply(&proposal(1, vec![set("stock", "5"), Write::new(key("ada"), Change::Delete)])).unwrap();
+    assert_eq!(draws.each_ref().map(|draw| state.apply(draw).unwrap()), first);
+    assert_eq!(["stock", "ada", "bob"].map(|name| read(&state, name, 1)), [Some("5".to_owned()), None, None]);
+}
+
+#[test]
 fn a_proposer_with_a_wrong_clock_does_not_erase_outcomes() {
     const HOUR_MS: u64 = 3_600_000;
     let mut state = KeySpace::default();
