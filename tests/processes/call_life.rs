@@ -2,10 +2,13 @@
 //!
 //! Each function answers `/fetch?URL` by sending two requests to the URL. The test holds back the first response.
 
+mod leaving; // a client that leaves at each stage of its call
 mod origin;
+mod responses; // wrong lengths, failing streams, redirects and content codings
+mod running_calls; // deploys, drains, stops and a gateway that dies
 mod scripts;
 
-use std::fs;
+use std::{collections::BTreeMap, fs};
 
 use futures::future::join_all;
 use onrush_tests::{
@@ -14,58 +17,99 @@ use onrush_tests::{
     deno, guests, wait,
 };
 use serde_json::Value;
-use tokio::{io::AsyncWriteExt as _, net::TcpStream};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    time::timeout,
+};
 
 use self::origin::{HeldRequest, Origin};
 use crate::EXE;
 
-/// Node 0 is the only worker, and node 1 only a gateway.
+/// Both nodes are gateways, and one of them is the only worker.
 const GATEWAYS: [usize; 2] = [0, 1];
 
 /// The `timeout` of the functions whose names end with `-short`.
 const SHORT_TIMEOUT: &str = "3s";
 
+/// The `timeout` of the others, which is longer than any wait of a test.
+const LONG_TIMEOUT: &str = "2m";
+
 struct TestCluster {
     cluster: Cluster,
+    worker: usize,
     engines: Vec<&'static str>,
+    /// The flags that deploy each function.
+    functions: BTreeMap<&'static str, Vec<String>>,
 }
 
 impl TestCluster {
-    /// Deploys a component, and the script on each engine.
+    /// Node 0 is the worker.
     async fn start() -> Self {
-        let settings = "process-isolation = 'none'\n[tune.wasm.egress]\nallow-networks = ['127.0.0.0/8']\n";
-        let mut cluster = Cluster::start_with(EXE, 1, &format!("{settings}{WITHOUT_LOAD_SHEDDING}")).await;
-        let gateway = cluster.launch_new("front", &["--roles", "gateway"]);
-        cluster.members[gateway].running().ready(TIMEOUT).await;
-        let engines = ["snapshot"].into_iter().chain(deno::find().map(|_| "v8")).collect();
-        let test = Self { cluster, engines };
+        Self::start_nodes(0, &[], &["--roles", "gateway"]).await
+    }
 
-        test.deploy("component", &["--wasm", guests::component("hostile").to_str().unwrap()]).await;
+    /// Node 1 is the worker, and may be taken away.
+    async fn start_with_ephemeral_worker() -> Self {
+        Self::start_nodes(1, &["--roles", "gateway,control"], &["--ephemeral"]).await
+    }
+
+    /// Deploys a component, and the script on each engine.
+    async fn start_nodes(worker: usize, first_flags: &[&str], second_flags: &[&str]) -> Self {
+        let settings = "process-isolation = 'none'\n[tune.wasm.egress]\nallow-networks = ['127.0.0.0/8']\n";
+        let mut cluster = Cluster::new(EXE, 1, &format!("{settings}{WITHOUT_LOAD_SHEDDING}"));
+        cluster.members[0].flags = first_flags.iter().map(ToString::to_string).collect();
+        cluster.start_all().await;
+        let second = cluster.launch_new("n2", second_flags);
+        cluster.members[second].running().ready(TIMEOUT).await;
+        let mut test = Self { cluster, worker, engines: Vec::new(), functions: BTreeMap::new() };
+
+        test.add_function("component", &["--wasm", guests::component("hostile").to_str().unwrap()]).await;
         let script = test.cluster.root().join("script.js");
         fs::write(&script, include_str!("call_life/script.js")).unwrap();
-        for engine in &test.engines {
+        for engine in ["snapshot"].into_iter().chain(deno::find().map(|_| "v8")) {
             let flags =
                 ["--js", script.to_str().unwrap(), "--engine", engine, "--call", "component", "--store", "data"];
-            test.deploy(engine, &flags).await;
+            test.add_function(engine, &flags).await;
+            test.engines.push(engine);
         }
         test
     }
 
-    async fn deploy(&self, name: &str, flags: &[&str]) {
-        for (name, timeout) in [(name.to_owned(), "2m"), (format!("{name}-short"), SHORT_TIMEOUT)] {
-            let own = ["deploy", &name, "--timeout", timeout, "--egress", "http://127.0.0.1:*"];
-            self.cluster.onrush(0, &[&own[..], flags].concat()).await.success();
-            for gateway in GATEWAYS {
-                self.wait_for_response(gateway, &name).await;
-            }
+    /// Deploys an HTTP server and a handler for AWS Lambda.
+    async fn add_programs(&mut self) {
+        for (name, program, flags) in [
+            ("server", include_str!("call_life/server.pl"), ["--http"].as_slice()),
+            ("lambda", include_str!("call_life/handler.pl"), [].as_slice()),
+        ] {
+            let package = self.cluster.root().join(name);
+            fs::create_dir(&package).unwrap();
+            fs::write(package.join("bootstrap"), program).unwrap();
+            self.add_function(name, &[&["--process", package.to_str().unwrap()], flags].concat()).await;
         }
     }
 
-    async fn deploy_program(&self, name: &str, program: &str, flags: &[&str]) {
-        let package = self.cluster.root().join(name);
-        fs::create_dir(&package).unwrap();
-        fs::write(package.join("bootstrap"), program).unwrap();
-        self.deploy(name, &[&["--process", package.to_str().unwrap()], flags].concat()).await;
+    async fn add_function(&mut self, function: &'static str, flags: &[&str]) {
+        self.functions.insert(function, flags.iter().map(ToString::to_string).collect());
+        self.deploy(function, "", &["--timeout", LONG_TIMEOUT]).await;
+        self.deploy(function, "-short", &["--timeout", SHORT_TIMEOUT]).await;
+    }
+
+    /// Deploys the function's code under its name with this suffix.
+    async fn deploy(&self, function: &str, suffix: &str, flags: &[&str]) {
+        let name = format!("{function}{suffix}");
+        let mut arguments = vec!["deploy", name.as_str(), "--egress", "http://127.0.0.1:*"];
+        arguments.extend(self.functions[function].iter().map(String::as_str));
+        arguments.extend_from_slice(flags);
+        self.cluster.onrush(self.worker, &arguments).await.success();
+        for gateway in GATEWAYS {
+            self.wait_for_response(gateway, &name).await;
+        }
+    }
+
+    /// Each function with each gateway.
+    fn cases(&self) -> Vec<(usize, &'static str)> {
+        self.functions.keys().flat_map(|function| GATEWAYS.map(|gateway| (gateway, *function))).collect()
     }
 
     /// Once it returns, the worker has also received what the gateway has sent before.
@@ -79,14 +123,35 @@ impl TestCluster {
     }
 
     async fn wait_for_running_calls(&self, count: usize) {
-        let url = format!("{}/metrics", self.cluster.members[0].api());
-        let expected = format!("onrush_worker_running_calls {count}");
-        let has_count = async || {
+        self.wait_for_gauge("onrush_worker_running_calls", count).await;
+    }
+
+    async fn wait_for_queued_calls(&self, count: usize) {
+        self.wait_for_gauge("onrush_worker_queued_calls", count).await;
+    }
+
+    async fn wait_for_gauge(&self, name: &str, value: usize) {
+        let url = format!("{}/metrics", self.cluster.members[self.worker].api());
+        let expected = format!("{name} {value}");
+        let has_value = async || {
             let metrics = self.cluster.http.get(&url).send().await.unwrap().text().await.unwrap();
-            let line = metrics.lines().find(|line| line.starts_with("onrush_worker_running_calls"));
+            let line = metrics.lines().find(|line| line.starts_with(name));
             if line == Some(expected.as_str()) { Ok(()) } else { Err(format!("{line:?}")) }
         };
-        wait::until(&expected, TIMEOUT, has_count).await;
+        wait::until(&expected, TIMEOUT, has_value).await;
+    }
+
+    /// A client that has sent these bytes. It leaves when it is dropped.
+    async fn connect(&self, gateway: usize, request: &str) -> TcpStream {
+        let url = self.cluster.members[gateway].gateway();
+        let mut client = TcpStream::connect(url.trim_start_matches("http://")).await.unwrap();
+        client.write_all(request.as_bytes()).await.unwrap();
+        client
+    }
+
+    /// The same for a `GET`. `target` is a function and a path.
+    async fn send_get(&self, gateway: usize, target: &str) -> TcpStream {
+        self.connect(gateway, &format!("GET /function/{target} HTTP/1.1\r\nhost: shop\r\nx-times: 2\r\n\r\n")).await
     }
 
     /// `target` is a function and a path.
@@ -94,6 +159,13 @@ impl TestCluster {
         let origin = Origin::start(format!("{situation}: {target} through node {gateway}")).await;
         TestCall { test: self, gateway, target: format!("{target}?{}", origin.url()), origin }
     }
+}
+
+/// Reads the start of a response.
+async fn expect_success(client: &mut TcpStream, target: &str) {
+    let mut start = [0; 12];
+    let read = timeout(TIMEOUT, client.read_exact(&mut start)).await;
+    assert_eq!(String::from_utf8_lossy(&start), "HTTP/1.1 200", "{target}: {read:?}");
 }
 
 struct TestCall<'a> {
@@ -115,13 +187,15 @@ impl TestCall<'_> {
         self.request(reqwest::Method::GET, "function")
     }
 
+    /// Returns the client once the function waits for its first response.
+    async fn start(&self) -> (TcpStream, HeldRequest) {
+        let client = self.test.send_get(self.gateway, &self.target).await;
+        (client, self.origin.next_request().await)
+    }
+
     /// Closes the client's connection while the function waits for its first response.
     async fn leave(&self) -> HeldRequest {
-        let gateway = self.test.cluster.members[self.gateway].gateway();
-        let mut client = TcpStream::connect(gateway.trim_start_matches("http://")).await.unwrap();
-        let request = format!("GET /function/{} HTTP/1.1\r\nhost: shop\r\nx-times: 2\r\n\r\n", self.target);
-        client.write_all(request.as_bytes()).await.unwrap();
-        let first = self.origin.next_request().await;
+        let (client, first) = self.start().await;
         drop(client);
         self.test.wait_for_response(self.gateway, "component").await;
         first
@@ -175,10 +249,8 @@ async fn a_call_with_an_effect_outlasts_its_client_but_not_its_timeout_or_cancel
     use Situation::{Cancelled, ClientLeaves, ClientTimesOut, FunctionTimesOut};
 
     let mut test = TestCluster::start().await;
-    test.deploy_program("server", include_str!("call_life/server.pl"), &["--http"]).await;
-    test.deploy_program("lambda", include_str!("call_life/handler.pl"), &[]).await;
-    let functions = [&["component", "server", "lambda"], &test.engines[..]].concat();
-    let direct = functions.iter().map(|function| (*function, "fetch"));
+    test.add_programs().await;
+    let direct = test.functions.keys().map(|function| (*function, "fetch"));
     let targets: Vec<_> = direct.chain(test.engines.iter().map(|engine| (*engine, "relay"))).collect();
 
     for situation in [ClientLeaves, ClientTimesOut, FunctionTimesOut, Cancelled] {
@@ -187,21 +259,19 @@ async fn a_call_with_an_effect_outlasts_its_client_but_not_its_timeout_or_cancel
         test.wait_for_running_calls(0).await;
     }
 
-    // A node that stops waits for the calls whose clients have left, and for the work of `waitUntil`.
-    let finishing = functions.iter().filter(|function| **function != "server").map(|name| format!("{name}/fetch"));
-    let mut pending = Vec::new();
-    for target in finishing.chain(test.engines.iter().map(|engine| format!("{engine}/later"))) {
-        let call = test.prepare_call(0, &target, "stop").await;
-        pending.push((call.leave().await, call.origin));
-    }
-    test.wait_for_running_calls(pending.len()).await;
-    let address = test.cluster.members[0].gateway().replace("http://", "");
-    let finish = async {
-        let is_closed = async || TcpStream::connect(&address).await.map_or(Ok(()), |_| Err("it is open".to_owned()));
-        wait::until("the gateway to close", TIMEOUT, is_closed).await;
-        for (first, origin) in pending {
-            origin.expect_to_finish(first).await;
-        }
-    };
-    assert_eq!(tokio::join!(test.cluster.members[0].terminate(), finish).0, 0);
+    leaving::a_flood_frees_its_permits_within_one_timeout(&test).await;
+    running_calls::they_outlast_their_gateway(&mut test, 1).await;
+    running_calls::they_delay_a_stop(&mut test, &[0]).await;
+}
+
+/// One test, because each node first compiles the engine.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_runtime_ends_its_calls_alike_through_a_deploy_a_drain_and_a_scale_in() {
+    let mut test = TestCluster::start_with_ephemeral_worker().await;
+    test.add_programs().await;
+    responses::check_all(&test).await;
+    leaving::check_each_stage(&test).await;
+    running_calls::they_outlast_a_deploy(&test).await;
+    running_calls::they_delay_a_drain(&test).await;
+    running_calls::they_delay_a_stop(&mut test, &GATEWAYS).await;
 }

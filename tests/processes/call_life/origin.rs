@@ -1,5 +1,6 @@
 //! A server whose responses the test holds back, so that it knows where a function is.
 
+use futures::FutureExt as _;
 use onrush_tests::cluster::TIMEOUT;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -38,6 +39,10 @@ impl Origin {
             assert_ne!(stream.read_line(&mut head).await.unwrap(), 0, "{situation}: {head}");
         }
         HeldRequest { stream, path: head.split(' ').nth(1).unwrap().to_owned(), situation }
+    }
+
+    pub(super) fn expect_no_request(&self) {
+        assert!(self.listener.accept().now_or_never().is_none(), "{}: the call has run", self.situation);
     }
 
     /// Answers the first of a function's two requests, and waits for the second. Returns its path.

@@ -60,7 +60,7 @@ const handlers = {
   "/upload": ({ url, request, context }) => {
     const report = async () => {
       await fetch(url);
-      const { byteLength } = await new Request(request).arrayBuffer();
+      const { byteLength } = await new Request(request).arrayBuffer().catch(() => ({ byteLength: "unknown" }));
       await fetch(`${url}${request.headers.get("x-name")}-${byteLength}`);
     };
     if (request.headers.has("x-waits")) return report().then(() => new Response("done"));
@@ -72,7 +72,24 @@ const handlers = {
   "/longer": () => withLength(streamOf("page", "footer"), 4),
   "/shorter": () => withLength(streamOf("page"), 10),
   "/failing": () => new Response(streamOf("page", null)),
-  "/replaced": () => withLength("pagefooter", 4),
+  "/whole": () => withLength("pagefooter", 4),
+  "/zero": () => withLength(streamOf("page", "footer"), 0),
+  "/moved": () => Response.redirect("http://shop.example/", 303),
+  "/coded": ({ url: coding }) => new Response("pagefooter", { headers: { "content-encoding": coding } }),
+
+  "/idle": async ({ env }) => {
+    await env.DATA.get("missing");
+    await pause(600_000);
+    return new Response("done");
+  },
+
+  "/signal": async ({ url, request }) => {
+    const aborted = new Promise((resolve) => request.signal.addEventListener("abort", resolve));
+    await fetch(url);
+    await aborted;
+    await fetch(url);
+    return new Response("done");
+  },
 
   // Only a process outlasts its calls.
   "/stubborn": async ({ url, env }) => {

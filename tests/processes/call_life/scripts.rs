@@ -14,7 +14,7 @@ async fn the_background_work_of_a_script_is_part_of_its_call() {
         for gateway in GATEWAYS {
             wait_until_holds_a_permit(&test, gateway, engine).await;
             an_upload_is_read_after_the_response(&test, gateway, engine).await;
-            a_stream_is_complete_or_fails(&test, gateway, engine).await;
+            test.wait_for_running_calls(0).await;
         }
     }
 
@@ -64,18 +64,6 @@ async fn an_upload_outlasts_its_client(test: &TestCluster, gateway: usize, engin
     let request = call.request(Method::POST, "function").header("x-name", "size").header("x-waits", "1");
     let first = call.time_out(request.header("x-onrush-timeout", SHORT_TIMEOUT).body(vec![7; 6_000_000])).await;
     assert_eq!(call.origin.expect_to_finish(first).await, "/size-6000000");
-}
-
-async fn a_stream_is_complete_or_fails(test: &TestCluster, gateway: usize, engine: &str) {
-    let complete = Some(b"pagefooter".as_slice());
-    for (path, expected) in
-        [("exact", complete), ("replaced", complete), ("longer", None), ("shorter", None), ("failing", None)]
-    {
-        let outcome = test.cluster.call(gateway, &format!("/function/{engine}/{path}")).await;
-        let body = outcome.ok().filter(|(status, _, _)| *status != 502).map(|(_, _, body)| body);
-        assert_eq!(body.as_deref(), expected, "{engine}/{path} through node {gateway}");
-    }
-    test.wait_for_running_calls(0).await;
 }
 
 async fn bindings_refuse_a_cancelled_call(test: &TestCluster) {
