@@ -13,6 +13,7 @@ mod clocks;
 mod command_line;
 mod compatibility;
 mod deploys;
+mod engines;
 mod failing_workers;
 mod failover;
 mod gateway_tls;
