@@ -16,6 +16,8 @@ readonly MIN_RUST=1.100
 source "$root/scripts/lib/build.sh"
 # shellcheck source=scripts/lib/packages.sh
 source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/tools.sh
+source "$root/scripts/lib/tools.sh"
 
 say() { printf 'x: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
@@ -62,8 +64,9 @@ help() {
                       workers [BINARY]    3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
                       routes [--binary FILE] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
-                      crowd [--binary FILE] [--visitors N] [--viewers N] [--rate N]
-                                          20,000 visitors buy tickets, through two deploys and a killed node
+                      crowd [tickets | draw] [--binary FILE] [--visitors N] [--help]
+                                          20,000 visitors buy tickets, through two deploys and a killed node; then
+                                          they draw for prizes on both engines, while workers are drained and killed
                       database [--binary FILE] [--buyers N] [--seats N] [--workers N]
                                           10,000 buyers for 1,000 seats in PostgreSQL, while nodes die and join
                       disks [--binary FILE] [ACTIVITY...]
@@ -240,6 +243,12 @@ chaos() {
     crowd)
       need_packages "to play the visitors" python3
       [[ " $* " == *" --binary "* ]] || cargo build --release --locked -p onrush
+      if [[ -z ${ONRUSH_DENO:-} && ! " $* " =~ \ (tickets|snapshot|--help)\  ]]; then
+        # Without the package, each node downloads Deno itself.
+        (use_venv deno tests/programs/deno.txt) || true
+        deno_dir=$(venv_path deno tests/programs/deno.txt)
+        if [[ -f $deno_dir/complete ]]; then export ONRUSH_DENO=$deno_dir/bin/deno; fi
+      fi
       exec python3 -B "$root/tests/crowd/run.py" --binary "$target/release/onrush" "$@"
       ;;
     database)

@@ -1,4 +1,5 @@
-"""Sends a crowd through examples/tickets on three private nodes, while it is deployed twice and a node is killed."""
+"""Plays a crowd. `tickets` sends it through examples/tickets on three private nodes, while that is deployed twice and a
+node is killed. In `draw`, it draws for prizes on both engines, while visitors leave and workers are taken away."""
 
 import argparse
 import asyncio
@@ -17,6 +18,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
+from draw import play_draw
 from gateways import Gateways
 from node_process import NodeProcess, wait_until
 from visitor import Visitor
@@ -30,6 +32,8 @@ RATE_WINDOW_SECONDS = 10
 MAX_RATE_ERROR = 0.1
 MAX_OVERTAKING_SECONDS = 5
 MAX_LAG_SECONDS = 0.5
+
+ENGINES = ["snapshot", "v8"]
 
 
 class Site:
@@ -136,18 +140,7 @@ def check_admissions(visitors: list[Visitor], rate: int) -> list[str]:
     return faults
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="./x chaos crowd", description=__doc__)
-    parser.add_argument("--binary", type=Path, required=True, help="the onrush to check")
-    parser.add_argument("--visitors", type=int, default=20_000, help="default: 20000")
-    parser.add_argument("--viewers", type=int, default=4_000, help="visitors who keep watching (default: 4000)")
-    parser.add_argument("--rate", type=int, default=100, help="admissions per second (default: 100)")
-    arguments = parser.parse_args()
-    _, open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files, open_files))
-    # A collection would pause all visitors together.
-    gc.disable()
-
+def play_tickets(arguments: argparse.Namespace) -> list[str]:
     with contextlib.ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         nodes = [stack.enter_context(NodeProcess(arguments.binary.resolve(), work / name)) for name in "abc"]
@@ -159,7 +152,35 @@ def main() -> int:
         # The group of the keys is formed by its first write.
         nodes[0].run("kv", "set", "opened", "1", site.token)
         wait_until(site.has_three_voters, "three voters in each group")
-        faults = asyncio.run(play_crowd(site, arguments))
+        # A collection would pause all visitors together.
+        gc.disable()
+        stack.callback(gc.enable)
+        return asyncio.run(play_crowd(site, arguments))
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="./x chaos crowd", description=__doc__)
+    parser.add_argument("scenario", nargs="?", choices=["tickets", "draw"], help="default: both")
+    parser.add_argument("--binary", type=Path, required=True, help="the onrush to check")
+    parser.add_argument("--visitors", type=int, default=20_000, help="default: 20000")
+    tickets = parser.add_argument_group("tickets")
+    tickets.add_argument("--viewers", type=int, default=4_000, help="visitors who keep watching (default: 4000)")
+    tickets.add_argument("--rate", type=int, default=100, help="admissions per second (default: 100)")
+    draw = parser.add_argument_group("draw")
+    draw.add_argument("--prizes", type=int, help="default: one for 20 visitors")
+    draw.add_argument("--arrivals", type=int, default=200, help="visitors per second (default: 200)")
+    draw.add_argument("--engine", choices=ENGINES, help="default: both")
+    arguments = parser.parse_args()
+    _, open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files, open_files))
+
+    faults = []
+    if arguments.scenario != "draw":
+        faults += play_tickets(arguments)
+    if arguments.scenario != "tickets":
+        prizes = arguments.prizes or max(1, arguments.visitors // 20)
+        for engine in [arguments.engine] if arguments.engine else ENGINES:
+            faults += play_draw(arguments.binary.resolve(), engine, arguments.visitors, prizes, arguments.arrivals)
     for fault, count in collections.Counter(faults).most_common(20):
         print(f"FAULT: {fault} ({count} times)")
     return 1 if faults else 0
