@@ -54,7 +54,7 @@ impl GroupHost {
     }
 
     /// Asks the nodes with a replica one after the other. They share the time until `deadline`.
-    async fn execute_remotely(
+    pub(crate) async fn execute_remotely(
         &self,
         group: GroupId,
         request: &mut StoreRequest,

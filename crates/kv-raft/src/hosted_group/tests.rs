@@ -7,7 +7,7 @@ use onrush_catalog::{Catalog, CatalogStore as _, Command, CurrentCatalog, Propos
 use onrush_kv::{Accounting, StoreReplica as _};
 use onrush_proto::{
     peers::{FindPeer, PeerChannels},
-    stores::StoresClient,
+    stores::{StoreOperation, StoreRequest, StoresClient},
 };
 use onrush_raft::{GroupRegistry, PeerChannel, PeerNetwork, box_channel, storage::memory_disk};
 use onrush_seams::{SystemClock, TokioNetwork};
@@ -31,6 +31,8 @@ struct Conditions {
     /// A sender, and the node that it cannot connect to.
     broken_link: Option<(NodeId, NodeId)>,
     behind_in_catalog: Option<NodeId>,
+    /// Where all nodes take requests for stores.
+    store_address: Option<String>,
 }
 
 /// The rest of one node.
@@ -50,7 +52,7 @@ impl PeerNetwork for TestNode {
 
 impl FindPeer for TestNode {
     fn find(&self, _: NodeId) -> Option<String> {
-        None
+        self.conditions.lock().store_address.clone()
     }
 }
 
@@ -186,4 +188,19 @@ async fn a_replica_that_is_behind_serves_not_even_local_reads() {
         sleep(Duration::from_secs(1)).await;
     }
     assert_eq!(hosts.serves(2), [false, false], "a replica serves old data");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_further_replica_is_asked_after_the_deadline() {
+    let hosts = Hosts::start().await;
+    tokio::time::resume();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    hosts.conditions.lock().store_address = Some(silent.local_addr().unwrap().to_string());
+
+    let timeout = Duration::from_millis(100);
+    let operation = StoreOperation::Stores { namespace: None };
+    let mut request = StoreRequest { group: CALLS.id().0, timeout, consistency: Consistency::Fresh, operation };
+    hosts.all[2].execute_remotely(CALLS.id(), &mut request, Instant::now() + timeout).await.unwrap_err();
+    silent.set_nonblocking(true).unwrap();
+    assert_eq!(silent.incoming().map_while(Result::ok).count(), 1);
 }
