@@ -56,6 +56,18 @@ const handlers = {
     return new Response(new ReadableStream({ start: (controller) => void start(controller).catch(() => {}) }));
   },
 
+  // Has an effect, and does its last work when nobody reads its stream any more.
+  "/cancelled": async ({ url, env }) => {
+    await env.DATA.put("viewer", "1");
+    const { readable, writable } = new TransformStream();
+    const writer = writable.getWriter();
+    const produce = async () => {
+      for (;;) await writer.write(encoder.encode("data: 1\n\n")).then(() => pause(20));
+    };
+    produce().catch(() => fetchTwice(url));
+    return new Response(readable);
+  },
+
   // Reads the request only when the test lets it, and reports its size.
   "/upload": ({ url, request, context }) => {
     const report = async () => {

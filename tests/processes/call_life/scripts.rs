@@ -4,7 +4,7 @@ use futures::future::join_all;
 use onrush_tests::{cluster::TIMEOUT, wait};
 use reqwest::Method;
 
-use super::{GATEWAYS, SHORT_TIMEOUT, TestCluster};
+use super::{GATEWAYS, SHORT_TIMEOUT, TestCluster, expect_success};
 
 /// One test, because each node first compiles the engine.
 #[tokio::test(flavor = "multi_thread")]
@@ -14,6 +14,7 @@ async fn the_background_work_of_a_script_is_part_of_its_call() {
         for gateway in GATEWAYS {
             wait_until_holds_a_permit(&test, gateway, engine).await;
             an_upload_is_read_after_the_response(&test, gateway, engine).await;
+            the_source_of_a_cancelled_stream_finishes(&test, gateway, engine).await;
             test.wait_for_running_calls(0).await;
         }
     }
@@ -57,6 +58,18 @@ async fn an_upload_is_read_after_the_response(test: &TestCluster, gateway: usize
         let first = call.origin.next_request().await;
         assert_eq!(call.origin.expect_to_finish(first).await, format!("/size-{bytes}"));
     }
+}
+
+async fn the_source_of_a_cancelled_stream_finishes(test: &TestCluster, gateway: usize, engine: &str) {
+    let call = test.prepare_call(gateway, &format!("{engine}/cancelled"), "stream of a client that has left").await;
+    let mut client = test.send_get(gateway, &call.target).await;
+    expect_success(&mut client, &call.target).await;
+    drop(client);
+    call.origin.expect_to_finish(call.origin.next_request().await).await;
+
+    let call = test.prepare_call(gateway, &format!("{engine}/cancelled"), "stream for HEAD").await;
+    assert_eq!(call.request(Method::HEAD, "function").send().await.unwrap().status(), 200);
+    call.origin.expect_to_finish(call.origin.next_request().await).await;
 }
 
 async fn an_upload_outlasts_its_client(test: &TestCluster, gateway: usize, engine: &str) {

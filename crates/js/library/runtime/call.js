@@ -6,7 +6,7 @@ import { findState } from "../web/fetch/request.js";
 import { resetRequestLimit } from "../web/fetch/request-limit.js";
 import { networkError } from "../web/fetch/transport.js";
 import { cacheControl } from "./cache-purge.js";
-import { isResponse, receiveRequest, recordStatus, sendResponse } from "./exchange.js";
+import { isResponse, receiveRequest, recordStatus, responseStream, sendResponse } from "./exchange.js";
 import {
   adaptToWorker,
   describeUncaught,
@@ -100,6 +100,7 @@ export function serve(method, url) {
   pendingTasks = 1;
   hasResponded = false;
   outlivesClient = false;
+  responseStream.isCancelled = false;
   currentContext = context;
   currentRequest.method = method;
   currentRequest.url = url;
@@ -117,6 +118,7 @@ export function serve(method, url) {
 
 /** Called when there is no timer or I/O left that could settle what the call waits for. */
 export function abandonCall() {
+  if (pendingTasks === 0) return finishCall();
   const message = hasResponded
     ? "a promise of waitUntil never settles"
     : "the handler waits for a promise that never settles, or its response has a stream that never ends";
@@ -186,7 +188,11 @@ function finishResponse() {
 
 function finishTask() {
   pendingTasks -= 1;
-  if (pendingTasks > 0) return;
+  // No promise stands for what the source of a cancelled stream still does, so the call lasts until nothing is left.
+  if (pendingTasks === 0 && !responseStream.isCancelled) finishCall();
+}
+
+function finishCall() {
   reportRejections();
   host.finishCall();
 }

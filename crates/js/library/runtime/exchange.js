@@ -14,6 +14,9 @@ export { isResponse } from "../web/fetch/response.js";
 
 /** @typedef {import("../host-api").HeaderList} HeaderList */
 
+/** The stream that the function has made for the response of the current call. */
+export const responseStream = { isCancelled: false };
+
 /**
  * @param {string} method
  * @param {string} url
@@ -64,7 +67,7 @@ export function recordStatus(status) {
  * @param {string} method
  */
 function sendStream(status, list, source, method) {
-  let reader = source;
+  let reader = source.runsProgram ? noteCancellation(source) : source;
   if (
     source.encoded &&
     (getHeader(list, "content-encoding") ?? getHeader(list, "content-length")) === null &&
@@ -88,6 +91,20 @@ function sendStream(status, list, source, method) {
   reader.cancel();
   host.respond(status, list, null);
   return undefined;
+}
+
+/**
+ * @param {import("../web/blob/bytes.js").ChunkReader} reader
+ * @returns {import("../web/blob/bytes.js").ChunkReader}
+ */
+function noteCancellation(reader) {
+  return {
+    ...reader,
+    cancel(reason) {
+      responseStream.isCancelled = true;
+      reader.cancel(reason);
+    },
+  };
 }
 
 /**

@@ -11,6 +11,7 @@ import { createByteStream } from "../streams/internal.js";
  * @property {() => Promise<Bytes | null>} read
  * @property {(reason?: unknown) => void} cancel
  * @property {string | null} [contentLength] Of all chunks, if it is known.
+ * @property {boolean} [runsProgram] Whether reading and cancelling may run the code of the function.
  * @property {{ coding: string, source: Bytes | ChunkReader }} [encoded] A compressed form that the client accepts.
  */
 

@@ -138,6 +138,7 @@ function readStream(stream) {
   const reader = acquireReader(stream);
   return {
     contentLength: Reflect.get(stream, DECLARED_LENGTH),
+    runsProgram: true,
     async read() {
       const { done, value } = await reader.read();
       if (done) return null;
