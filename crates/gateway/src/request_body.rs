@@ -156,7 +156,7 @@ async fn read_body(
             Ok(Some(Ok(frame))) => frame,
             Ok(Some(Err(error))) => return Err(InvokeError::refused(Code::BadRequest, receive_error_message(&error))),
             Err(_) if deadline.has_passed() => {
-                let message = "the function's timeout passed before the request's body was complete";
+                let message = "the timeout passed before the request's body was complete";
                 return Err(InvokeError::deadline(Reached::NotSent, message));
             }
             Err(_) => return Err(InvokeError::refused(Code::BadRequest, idle_message(idle_timeout))),

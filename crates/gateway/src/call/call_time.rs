@@ -55,7 +55,12 @@ impl CallTime {
         self,
         outcome: Result<Result<Reply, InvokeError>, DeadlineExceeded>,
     ) -> Result<Reply, InvokeError> {
-        let late = |_| Err(InvokeError::deadline(Reached::MaybeRan, "the function took longer than its timeout"));
+        let message = if self.timeout < self.max_timeout {
+            "the function did not answer in time, and the call may still finish"
+        } else {
+            "the function took longer than its timeout"
+        };
+        let late = |_| Err(InvokeError::deadline(Reached::MaybeRan, message));
         outcome.unwrap_or_else(late).map_err(|error| error.with_time_limit(self.timeout, self.set_by))
     }
 }

@@ -96,9 +96,10 @@ async fn the_error_of_a_slow_call_names_the_limit_and_where_it_is_set() {
     let filter = serde_json::json!([{ "use": "timeout", "after": "30ms" }]);
     gateway.set_route("r", serde_json::json!({ "path": "/r", "function": "slow", "filters": filter })).await;
     let own = "the function took longer than its timeout: the limit is";
+    let of_client = "the function did not answer in time, and the call may still finish: the limit is";
     for (path, client_timeout, message) in [
         ("/function/slow", None, format!("{own} 150ms (`onrush deploy --timeout`)")),
-        ("/function/slow", Some("20"), format!("{own} 20ms (`x-onrush-timeout`)")),
+        ("/function/slow", Some("20"), format!("{of_client} 20ms (`x-onrush-timeout`)")),
         ("/r", None, format!("{own} 30ms (filter `timeout` of the route)")),
         (
             "/function/slow/elsewhere",
