@@ -25,7 +25,7 @@ fn a_cluster_keeps_its_guarantees_when_the_leader_is_killed() {
     }
     let logs = tempfile::tempdir().unwrap();
     let mut command = Command::new(chaos);
-    command.arg("--binary").arg(binary).arg("--logs").arg(logs.path()).arg("leader-kill");
+    command.arg("--binary").arg(binary).arg("--logs").arg(logs.path()).args(["--patience", "3", "leader-kill"]);
     let output = command.output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{report}{}", String::from_utf8_lossy(&output.stderr));
