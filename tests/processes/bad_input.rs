@@ -114,10 +114,11 @@ async fn platform_errors_have_a_code_and_an_origin() {
 async fn a_misbehaving_function_does_not_affect_others() {
     let cluster = Cluster::start(EXE, 1).await;
     cluster.deploy(0, "hello", "hello", &[]).await;
-    cluster.deploy(0, "hostile", "hostile", &["--timeout", "500ms", "--memory", "16MiB"]).await;
+    cluster.deploy(0, "hostile", "hostile", &["--memory", "16MiB"]).await;
+    cluster.deploy(0, "hurried", "hostile", &["--timeout", "500ms"]).await;
     for (path, expected) in [
         ("/function/hostile/trap", 502),
-        ("/function/hostile/spin", 504),
+        ("/function/hurried/spin", 504),
         ("/function/hostile/allocate", 502),
         ("/function/hostile/silent", 502),
         ("/function/hostile/headers?10000000", 502),

@@ -7,7 +7,15 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, guests, ports::Port, skip, stores::wait_for_voters, wait};
+use onrush_tests::{
+    Cluster,
+    cluster::{TIMEOUT, WITHOUT_LOAD_SHEDDING},
+    guests,
+    ports::Port,
+    skip,
+    stores::wait_for_voters,
+    wait,
+};
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -209,7 +217,7 @@ async fn messages_of_a_broker_start_functions() {
     client.write_all(b"CONNECT {\"verbose\":false,\"headers\":true}\r\nSUB _INBOX.a 1\r\n").await.unwrap();
 
     let settings = format!("{SETTINGS}max-body = \"4KiB\"\n[tune.nats]\nservers = [\"nats://{}\"]\n", port.address());
-    let cluster = Cluster::start_with(EXE, 1, &settings).await;
+    let cluster = Cluster::start_with(EXE, 1, &format!("{WITHOUT_LOAD_SHEDDING}{settings}")).await;
     let results = Results::default();
     let url = results.receive().await;
     let trigger = "[[trigger]]\nfunction = \"echo\"\nnats = { stream = \"ORDERS\", subject = \"orders.new\" }\n";

@@ -14,9 +14,10 @@ use serde_json::Value;
 
 use super::{EXE, QUICK_STOP, assert_readable, nodes, put_both, wait_until_settled};
 
-/// Ephemeral nodes expire after `voter-dead-after` if that is less than a minute.
+/// Ephemeral nodes expire after `voter-dead-after` if that is less than a minute. At their usual priority, guests would
+/// be starved by the nodes of other tests.
 fn settings() -> String {
-    format!("{QUICK_STOP}[tune.consensus]\nvoter-dead-after = '8s'\n")
+    format!("{QUICK_STOP}guest-niceness = 0\n[tune.consensus]\nvoter-dead-after = '8s'\n")
 }
 
 /// Returns the id of a call whose body is stored as an object.

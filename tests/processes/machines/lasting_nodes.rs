@@ -32,7 +32,9 @@ async fn three_voters_are_replaced_by_sigterm_alone() {
     for old in 0..3 {
         assert_eq!(cluster.members[old].terminate().await, 0);
         cluster.members[old].wipe().await;
-        if old == 0 {
+        // On a busy machine, another voter may have missed its heartbeats. Then the node rightly hands over.
+        let log = std::fs::read_to_string(cluster.members[old].log_path()).unwrap();
+        if old == 0 && !log.contains("has no contact to the leader") {
             assert_eq!(voters(&cluster.status(5).await), ["n1", "n2", "n3"].into(), "it may only be restarting");
         }
     }
