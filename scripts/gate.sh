@@ -149,13 +149,13 @@ start_step "images as in Docker" tests/checks/containers.sh "$target/debug/onrus
 start_step "private node in a container" tests/checks/image.sh "$target/debug/onrush"
 wait_for_steps
 unset ONRUSH_CODE_CACHE
-# These need the cores for their bursts.
-step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
-step "compose check" tests/checks/compose.sh "$target/debug/onrush" short
 
 printf '\nwaiting for the lints and the documentation\n'
 wait
 idle_group=
+# These need the cores for their bursts. Work at idle priority does not yield to containers.
+step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
+step "compose check" tests/checks/compose.sh "$target/debug/onrush" short
 step "lints" lint_rust
 step "documentation" document
 start_step "doc tests" cargo test --workspace --doc --locked --no-fail-fast

@@ -65,7 +65,7 @@ pub(crate) struct ScenarioRunner {
     environment: Box<dyn NodeEnvironment>,
     exe: PathBuf,
     /// Above 1, allows for a busy machine: multiplies the time that the cluster has for a call or to react to a fault,
-    /// divides the rate of calls, and lets it refuse some for load.
+    /// divides the rates of calls and log entries, and lets it refuse some calls for load.
     pub(crate) patience: u32,
     nodes: Vec<NodeAddress>,
     client: ApiClient,
@@ -142,7 +142,7 @@ impl ScenarioRunner {
 
     async fn play_round(&mut self, scenario: &Scenario) -> anyhow::Result<FaultReport> {
         self.await_full_cluster().await?;
-        let workload = Workload::start(&self.client, &self.nodes, &self.observations);
+        let workload = Workload::start(&self.client, &self.nodes, &self.observations, self.patience);
         let gateways: Vec<_> = self.nodes.iter().map(|node| node.gateway.clone()).collect();
         self.first_call += CALL_NUMBERS_PER_ROUND;
         let path = self.executions.call_path(FUNCTION, self.first_call);
@@ -315,9 +315,12 @@ impl ScenarioRunner {
     async fn await_all_clients_served(&self) -> anyhow::Result<()> {
         self.observations.history().begin_window();
         let started = Instant::now();
+        let limit = RECOVERY_TIMEOUT * self.patience;
         while !self.observations.history().is_served(self.nodes.len(), 0..REGISTERS) {
-            let is_in_time = started.elapsed() < RECOVERY_TIMEOUT;
-            ensure!(is_in_time, "clients of some node are still not served, {RECOVERY_TIMEOUT:?} after the last fault");
+            ensure!(
+                started.elapsed() < limit,
+                "clients of some node are still not served, {limit:?} after the last fault"
+            );
             sleep(POLL_INTERVAL).await;
         }
         Ok(())

@@ -108,7 +108,13 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    pub(crate) fn start(client: &ApiClient, nodes: &[NodeAddress], observations: &Arc<Observations>) -> Self {
+    /// `patience` divides the rate of log entries.
+    pub(crate) fn start(
+        client: &ApiClient,
+        nodes: &[NodeAddress],
+        observations: &Arc<Observations>,
+        patience: u32,
+    ) -> Self {
         let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         for (node, address) in nodes.iter().enumerate() {
@@ -123,7 +129,13 @@ impl Workload {
             }
         }
         let apis = nodes.iter().map(|node| node.api.clone()).collect();
-        tasks.spawn(write_entries(client.clone(), apis, Arc::clone(observations), stop.clone()));
+        tasks.spawn(write_entries(
+            client.clone(),
+            apis,
+            ENTRY_INTERVAL * patience,
+            Arc::clone(observations),
+            stop.clone(),
+        ));
         Self { stop, tasks }
     }
 
@@ -182,8 +194,14 @@ impl RegisterClient {
 }
 
 /// Writes log entries at a steady rate, through each node in turn.
-async fn write_entries(client: ApiClient, apis: Vec<String>, observations: Arc<Observations>, stop: CancellationToken) {
-    let mut ticks = interval(ENTRY_INTERVAL);
+async fn write_entries(
+    client: ApiClient,
+    apis: Vec<String>,
+    period: Duration,
+    observations: Arc<Observations>,
+    stop: CancellationToken,
+) {
+    let mut ticks = interval(period);
     let mut in_flight = JoinSet::new();
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let serial = {
