@@ -264,6 +264,8 @@ async fn check_backlog_stays_in_broker(cluster: &Cluster, client: &mut BufReader
     wait::until("a part of the messages to stay in the broker", TIMEOUT, is_divided).await;
 
     cluster.onrush(0, &["queue", "resume", "echo"]).await.success();
+    // On a slow machine, all of them take longer than one wait.
+    results.wait_for("half of the calls for the backlog", |events| events.len() >= 350).await;
     results.wait_for("the calls for the backlog", |events| events.len() == 703).await;
 }
 
