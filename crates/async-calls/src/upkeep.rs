@@ -24,22 +24,19 @@ pub(crate) async fn run_upkeep(queue: Arc<CallQueue>, replica: Arc<dyn StoreRepl
     let mut space = SpaceKeeper::default();
     let mut counters = CounterSweep::default();
     let progress = &queue.progress.upkeep;
+    let mut revision = 0;
     loop {
         progress.start();
-        let Some(state) = replica.leading_state() else {
-            progress.finish();
-            sleep(IDLE_INTERVAL).await;
-            continue;
-        };
-
-        if let Err(error) = run_round(&queue, &state, &mut space, &mut counters).await {
-            progress.fail(error);
+        if let Some(state) = replica.leading_state() {
+            revision = state.revision;
+            if let Err(error) = run_round(&queue, &state, &mut space, &mut counters).await {
+                progress.fail(error);
+            }
         }
         progress.finish();
 
-        let revision = state.revision;
-        drop(state);
-        let _has_changed = timeout(IDLE_INTERVAL, replica.wait_for_change(revision)).await.is_ok();
+        // A follower wakes at each change too: once it leads, nothing else stops a flood.
+        revision = timeout(IDLE_INTERVAL, replica.wait_for_change(revision)).await.unwrap_or(revision);
         sleep(MIN_INTERVAL).await;
     }
 }

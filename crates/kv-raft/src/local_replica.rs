@@ -44,13 +44,12 @@ impl StoreReplica for LocalReplica {
         Some(state)
     }
 
-    async fn wait_for_change(&self, revision: u64) {
+    async fn wait_for_change(&self, revision: u64) -> u64 {
         let Some(hosted) = self.host.hosted(self.group.id()) else { return pending().await };
         let mut view = hosted.group.view();
-        let has_stopped = view.wait_for(|state| state.revision != revision).await.is_err();
-        if has_stopped {
-            pending::<()>().await;
-        }
+        let changed = view.wait_for(|state| state.revision != revision).await.map(|state| state.revision);
+        let Ok(changed) = changed else { return pending().await };
+        changed
     }
 
     async fn wait_until_hosted(&self) {

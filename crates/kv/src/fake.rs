@@ -128,7 +128,7 @@ impl StoreReplica for FakeKeyValueStore {
     }
 
     /// Users have to look again after a while.
-    async fn wait_for_change(&self, _revision: u64) {
+    async fn wait_for_change(&self, _revision: u64) -> u64 {
         pending().await
     }
 }

@@ -13,9 +13,9 @@ pub trait StoreReplica: Send + Sync + 'static {
     /// behind. The latest writes may be missing, so what depends on the state must be written on a condition.
     fn leading_state(&self) -> Option<Arc<KeySpace>>;
 
-    /// Returns when the state on this node has another revision than this one. Never returns on a node without a
-    /// replica.
-    async fn wait_for_change(&self, revision: u64);
+    /// Waits until the state on this node has another revision than this one, and returns it. Never returns on a node
+    /// without a replica.
+    async fn wait_for_change(&self, revision: u64) -> u64;
 
     /// Returns when this node has a replica. Most nodes never get one, and need not poll for their leadership.
     async fn wait_until_hosted(&self) {}

@@ -86,7 +86,7 @@ impl Runner {
                 biased;
                 () = stop.cancelled() => return,
                 Some(ended) = state.reconciles.join_next_with_id() => state.forget(ended),
-                () = self.replica.wait_for_change(leading_at.unwrap_or_default()), if leading_at.is_some() => {}
+                _ = self.replica.wait_for_change(leading_at.unwrap_or_default()), if leading_at.is_some() => {}
                 _ = ticks.tick() => {}
             }
 

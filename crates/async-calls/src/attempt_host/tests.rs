@@ -66,7 +66,7 @@ impl StoreReplica for Replica {
         (self.leader.load(SeqCst) == self.me).then(|| self.keys.state())
     }
 
-    async fn wait_for_change(&self, _: u64) {
+    async fn wait_for_change(&self, _: u64) -> u64 {
         pending().await
     }
 }

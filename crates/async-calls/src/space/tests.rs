@@ -7,7 +7,9 @@ use bytesize::ByteSize;
 use http::{Request, Response};
 use onrush_catalog::{CatalogStore as _, fake::FakeStore};
 use onrush_invoke::{Body, Invocation, Invoke, InvokeError, LoadReport, Reply};
-use onrush_kv::{Accounting, Change, Charge, ChargeKind, KeySpace, KeyValueStore as _, Write, fake::FakeKeyValueStore};
+use onrush_kv::{
+    Accounting, Change, Charge, ChargeKind, KeySpace, KeyValueStore as _, StoreReplica, Write, fake::FakeKeyValueStore,
+};
 use onrush_types::{ClusterView, Code, CodedError, FunctionName, InvocationId};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +19,7 @@ use crate::{
     encoding::{KnownRequest, Stored as _},
     fake::{catalog_with, queue, view_of_nodes},
     record::StoredBody,
+    upkeep::run_upkeep,
 };
 
 const FUNCTIONS: [&str; 4] = ["job.shop", "job.lab", "job.lab2", "job.lab3"];
@@ -211,6 +214,40 @@ async fn a_burst_that_fills_the_store_before_it_is_refused_does_not_block_the_ot
     }
     assert!(bench.keys.state().stored_bytes(None) > TOTAL / 8 * 7 - 1_000);
     bench.assert_shop_is_unharmed().await;
+}
+
+/// Reports changes, which the fake store does not.
+struct WatchedReplica(Arc<FakeKeyValueStore>);
+
+#[async_trait]
+impl StoreReplica for WatchedReplica {
+    fn leading_state(&self) -> Option<Arc<KeySpace>> {
+        self.0.leading_state()
+    }
+
+    async fn wait_for_change(&self, revision: u64) -> u64 {
+        while self.0.state().revision == revision {
+            sleep(Duration::from_millis(1)).await;
+        }
+        self.0.state().revision
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_stops_a_flood_at_its_share() {
+    let bench = Bench::start().await;
+    bench.queue.set_paused(&job("lab"), true).await.unwrap();
+    bench.keys.set_leading(false);
+    tokio::spawn(run_upkeep(Arc::clone(&bench.queue), Arc::new(WatchedReplica(Arc::clone(&bench.keys)))));
+    sleep(Duration::from_millis(50)).await;
+
+    bench.keys.set_leading(true);
+    let mut accepted = 0;
+    while bench.send("lab", "/200/0", 20_000, CallOptions::default()).await.is_ok() {
+        accepted += 1;
+        sleep(Duration::from_millis(3)).await;
+    }
+    assert!((100..135).contains(&accepted), "{accepted} calls were accepted, and the share holds 100");
 }
 
 #[tokio::test(start_paused = true)]

@@ -32,7 +32,7 @@ impl StoreReplica for Replica {
         self.0.clone()
     }
 
-    async fn wait_for_change(&self, _: u64) {
+    async fn wait_for_change(&self, _: u64) -> u64 {
         pending().await
     }
 }

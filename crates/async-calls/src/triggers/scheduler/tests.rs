@@ -40,7 +40,7 @@ impl StoreReplica for LaggingReplica {
         self.is_leading.load(SeqCst).then_some(older)
     }
 
-    async fn wait_for_change(&self, _: u64) {
+    async fn wait_for_change(&self, _: u64) -> u64 {
         pending().await
     }
 }
