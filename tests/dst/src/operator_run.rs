@@ -57,6 +57,7 @@ struct RunPlan {
     has_flood: bool,
     has_restore: bool,
     has_lagging_voter: bool,
+    has_silent_worker: bool,
 }
 
 impl RunPlan {
@@ -72,6 +73,7 @@ impl RunPlan {
             has_flood: random.random_bool(0.3),
             has_restore: seed % 4 == 3,
             has_lagging_voter: random.random_bool(0.5),
+            has_silent_worker: seed % 8 == 5,
         }
     }
 
@@ -157,6 +159,9 @@ impl OperatorRun {
             }
         }
         self.burst_until_workers_vanish().context("during the last burst")?;
+        if self.plan.has_silent_worker {
+            self.let_worker_expire().context("while a worker was cut off")?;
+        }
         self.settle().context("after the last command")
     }
 

@@ -83,10 +83,26 @@ impl OperatorRun {
         let fault = InjectedFault::draw_accident(&mut self.random, &machines, *machine);
         let duration = fault.draw_duration(&mut self.random);
         self.log_event(&format!("{fault:?} for {duration:?}"));
+        self.inject_until(fault, self.now() + duration);
+    }
+
+    /// An accident that lasts for as long as `meanwhile` runs. No other may be pending.
+    pub(super) fn hold_fault(
+        &mut self,
+        fault: InjectedFault,
+        meanwhile: impl FnOnce(&mut Self) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        self.log_event(&format!("{fault:?}"));
+        self.inject_until(fault, Duration::MAX);
+        meanwhile(self)?;
+        self.accidents.current.take().map_or(Ok(()), |(fault, _)| self.end_accident(&fault))
+    }
+
+    fn inject_until(&mut self, fault: InjectedFault, end: Duration) {
         self.cluster.count_event(fault.event());
         fault.inject(&mut self.sim, &self.cluster);
         self.cluster.has_fault.store(true, Ordering::Relaxed);
-        self.accidents.current = Some((fault, self.now() + duration));
+        self.accidents.current = Some((fault, end));
     }
 
     fn end_accident(&mut self, fault: &InjectedFault) -> anyhow::Result<()> {

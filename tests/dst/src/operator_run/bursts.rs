@@ -6,6 +6,7 @@ use onrush_catalog::CatalogStore as _;
 use rand::RngExt as _;
 
 use super::{MachineState, OperatorRun};
+use crate::faults::InjectedFault;
 
 /// The event of a worker that is deleted without a signal.
 pub(super) const VANISHED_WORKERS: &str = "workers that vanished";
@@ -36,13 +37,31 @@ impl OperatorRun {
         self.wait_for("the removal of all vanished workers", |run| !run.has_ephemeral_member())
     }
 
-    /// A quarter of the time, the workers are deleted while they join.
-    fn add_workers(&mut self, count: usize) -> anyhow::Result<()> {
+    /// Cuts off a worker until the cluster has removed it. It has to learn that once it is back.
+    pub(super) fn let_worker_expire(&mut self) -> anyhow::Result<()> {
+        self.wait_for_end_of_accident()?;
+        let [worker] = self.install_workers(1)[..] else { return Ok(()) };
+        self.wait_until_ready(&[worker])?;
+
+        let links = self.members().into_iter().flat_map(|member| [(worker, member), (member, worker)]).collect();
+        self.hold_fault(InjectedFault::Partition { links, resets_connections: true }, |run| {
+            run.wait_for("the removal of the worker", |run| !run.has_ephemeral_member())
+        })?;
+        self.wait_for("the worker to exit", |run| run.machines_in(&[MachineState::Ephemeral]).is_empty())
+    }
+
+    fn install_workers(&mut self, count: usize) -> Vec<usize> {
         let machines = self.install_nodes(count);
         for machine in &machines {
             self.states[*machine] = MachineState::Ephemeral;
             self.cluster.machines[*machine].is_ephemeral.store(true, Ordering::Relaxed);
         }
+        machines
+    }
+
+    /// A quarter of the time, the workers are deleted while they join.
+    fn add_workers(&mut self, count: usize) -> anyhow::Result<()> {
+        self.install_workers(count);
         if self.random.random_bool(0.75) {
             self.wait_for("the workers to be ready", |run| {
                 run.machines_in(&[MachineState::Ephemeral]).into_iter().all(|machine| run.ready_node(machine).is_some())
