@@ -155,7 +155,7 @@ wait
 idle_group=
 # These need the cores for their bursts. Work at idle priority does not yield to containers.
 step "demo" scripts/demo.sh --once --binary "$target/debug/onrush"
-step "compose check" tests/checks/compose.sh "$target/debug/onrush" short
+step "compose check" tests/checks/compose.sh "$target/debug/onrush" short --patience 3
 step "lints" lint_rust
 step "documentation" document
 start_step "doc tests" cargo test --workspace --doc --locked --no-fail-fast

@@ -22,8 +22,6 @@ use crate::{
 
 /// The scenarios of `./x test`: a kill, a pause, a partition and two half-broken nodes.
 const SHORT_FORM: [&str; 5] = ["leader-kill", "pause-5s", "minority", "one-way", "failing-worker"];
-/// The short form has to pass on a busy machine with a debug build.
-const SHORT_FORM_PATIENCE: u32 = 3;
 
 /// What all scenarios of a run share.
 pub(crate) struct ComposeRun<'a> {
@@ -48,7 +46,6 @@ impl ComposeRun<'_> {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        let patience = if names == ["short"] { SHORT_FORM_PATIENCE } else { 1 };
         let mut table = ResultTable::default();
 
         println!("first-deploy: a deploy right after `up -d` succeeds, and prints an address that works");
@@ -68,7 +65,7 @@ impl ComposeRun<'_> {
             if usable.is_none() {
                 logs = self.logs.join(scenario.name);
             }
-            let played = self.play_scenario(usable.take(), scenario, patience, &logs, &mut report).await;
+            let played = self.play_scenario(usable.take(), scenario, &logs, &mut report).await;
             println!("{report}");
             let outcome = judge(played.map(|runner| usable = Some(runner)), &report, &logs);
             // A failure would affect the next scenario, so that gets a new cluster.
@@ -84,7 +81,6 @@ impl ComposeRun<'_> {
         &self,
         runner: Option<ScenarioRunner>,
         scenario: &Scenario,
-        patience: u32,
         logs: &Path,
         report: &mut FaultReport,
     ) -> anyhow::Result<ScenarioRunner> {
@@ -92,7 +88,6 @@ impl ComposeRun<'_> {
             Some(runner) => runner,
             None => ScenarioRunner::start(Box::new(ComposeCluster::create(self.image, logs).await?), self.exe).await?,
         };
-        runner.patience = patience;
         runner.play(scenario, self.options, report).await?;
         Ok(runner)
     }

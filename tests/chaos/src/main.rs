@@ -49,9 +49,6 @@ struct ChaosArguments {
     scenarios: Vec<String>,
     #[command(flatten)]
     options: PlayOptions,
-    /// Allow for a busy machine or a debug build: multiplies the time limits, and divides the rate of calls.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10))]
-    patience: u32,
     /// Use the containers of docker-compose.yml, with this image of tests/checks/compose.sh.
     #[arg(long, hide = true)]
     image: Option<String>,
@@ -150,6 +147,5 @@ async fn play_rounds(
 ) -> anyhow::Result<()> {
     let cluster = NamespaceCluster::create(&arguments.binary, logs, NODES, scenario).await?;
     let mut runner = ScenarioRunner::start(Box::new(cluster), &arguments.binary).await?;
-    runner.patience = arguments.patience;
     runner.play(scenario, arguments.options, report).await
 }

@@ -58,15 +58,18 @@ pub(crate) struct PlayOptions {
     /// How many of them are sent per second. At a higher rate the scenario is shorter, and has fewer faults.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     call_rate: u32,
+    /// Allow for a busy machine or a debug build in scenarios with faults. Multiplies the time that the cluster has for
+    /// a call or to react to a fault, divides the rates of calls and writes, and lets nodes refuse calls for load.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10))]
+    patience: u32,
 }
 
 /// A running cluster, and what its clients have observed.
 pub(crate) struct ScenarioRunner {
     environment: Box<dyn NodeEnvironment>,
     exe: PathBuf,
-    /// Above 1, allows for a busy machine: multiplies the time that the cluster has for a call or to react to a fault,
-    /// divides the rates of calls and log entries, and lets it refuse some calls for load.
-    pub(crate) patience: u32,
+    /// [`PlayOptions::patience`] of the current scenario.
+    patience: u32,
     nodes: Vec<NodeAddress>,
     client: ApiClient,
     executions: ExecutionCounter,
@@ -124,6 +127,7 @@ impl ScenarioRunner {
         options: PlayOptions,
         report: &mut FaultReport,
     ) -> anyhow::Result<()> {
+        self.patience = options.patience;
         for round in 1..=options.rounds {
             let played = if scenario.name == DURABLE_CALLS.name {
                 self.play_calls(scenario, options.calls, options.call_rate).await
@@ -315,12 +319,9 @@ impl ScenarioRunner {
     async fn await_all_clients_served(&self) -> anyhow::Result<()> {
         self.observations.history().begin_window();
         let started = Instant::now();
-        let limit = RECOVERY_TIMEOUT * self.patience;
         while !self.observations.history().is_served(self.nodes.len(), 0..REGISTERS) {
-            ensure!(
-                started.elapsed() < limit,
-                "clients of some node are still not served, {limit:?} after the last fault"
-            );
+            let is_in_time = started.elapsed() < RECOVERY_TIMEOUT;
+            ensure!(is_in_time, "clients of some node are still not served, {RECOVERY_TIMEOUT:?} after the last fault");
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
