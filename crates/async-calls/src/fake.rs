@@ -72,17 +72,25 @@ impl BodyStore for FakeBodies {
 /// Enforces a quota as a real store does: refuses writes that need space while the store is full.
 struct LimitedStore {
     keys: Arc<FakeKeyValueStore>,
+    /// Answers local reads.
+    replica: Arc<FakeKeyValueStore>,
     quota: Quota,
+}
+
+impl LimitedStore {
+    fn source(&self, level: Consistency) -> &FakeKeyValueStore {
+        if level == Consistency::Local { &self.replica } else { &self.keys }
+    }
 }
 
 #[async_trait]
 impl KeyValueStore for LimitedStore {
     async fn get(&self, store: &StoreName, keys: &[Key], level: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
-        self.keys.get(store, keys, level).await
+        self.source(level).get(store, keys, level).await
     }
 
     async fn list(&self, store: &StoreName, range: &KeyRange, level: Consistency) -> Result<KeyPage, StoreError> {
-        self.keys.list(store, range, level).await
+        self.source(level).list(store, range, level).await
     }
 
     async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {
@@ -184,12 +192,33 @@ pub fn observed_queue(
     end_observers: Vec<Arc<dyn EndObserver>>,
     clock: FakeClock,
 ) -> Arc<CallQueue> {
+    build_queue(config, keys, keys, catalog, end_observers, clock)
+}
+
+/// Like [`queue`], on a node whose replica has received no write.
+pub fn lagging_queue(
+    config: Config,
+    keys: &Arc<FakeKeyValueStore>,
+    catalog: watch::Receiver<Arc<Catalog>>,
+) -> Arc<CallQueue> {
+    build_queue(config, keys, &Arc::default(), catalog, Vec::new(), FakeClock::default())
+}
+
+fn build_queue(
+    config: Config,
+    keys: &Arc<FakeKeyValueStore>,
+    replica: &Arc<FakeKeyValueStore>,
+    catalog: watch::Receiver<Arc<Catalog>>,
+    end_observers: Vec<Arc<dyn EndObserver>>,
+    clock: FakeClock,
+) -> Arc<CallQueue> {
     keys.set_accounting(crate::CALL_ACCOUNTING);
+    let with_quota = |quota| Arc::new(LimitedStore { keys: Arc::clone(keys), replica: Arc::clone(replica), quota });
     let rules = AddressRules { allow_networks: vec!["127.0.0.1".parse().unwrap()], ..AddressRules::default() };
     let callbacks = CallbackClient::new(rules, None, Arc::new(|_: &Label| vec![[7; 32]])).unwrap();
     let parts = CallQueueParts {
-        keys: Arc::new(LimitedStore { keys: Arc::clone(keys), quota: config.quota() }),
-        accepts: Arc::new(LimitedStore { keys: Arc::clone(keys), quota: config.accept_quota() }),
+        keys: with_quota(config.quota()),
+        accepts: with_quota(config.accept_quota()),
         bodies: Some(Arc::new(FakeBodies { clock: Some(clock.clone()), ..FakeBodies::default() })),
         current_catalog: Arc::new(catalog.clone()),
         catalog,

@@ -134,18 +134,19 @@ impl CallQueue {
         self.waiting_bytes(namespace).await.is_ok_and(|bytes| bytes < max_bytes)
     }
 
-    /// The total request size of a namespace's unfinished calls, read from the local replica.
+    /// The total request size of a namespace's unfinished calls.
     ///
     /// # Errors
     /// The store is unavailable.
     pub async fn waiting_bytes(&self, namespace: &Label) -> Result<u64, StoreError> {
-        let found = self.parts.keys.get(&self.store, &[size_key(namespace)], Consistency::Local).await?;
+        let found = self.parts.keys.get(&self.store, &[size_key(namespace)], Consistency::Fresh).await?;
         Ok(found.iter().flatten().find_map(Entry::as_counter).unwrap_or_default().unsigned_abs())
     }
 
+    /// Not from the local replica: a node can still send writes to the leader while its replica lags.
     async fn read_pressures(&self) -> Result<BTreeMap<Label, Pressure>, StoreError> {
         let range = KeyRange { prefix: PRESSURES.to_owned(), after: None, limit: 0 };
-        let page = self.parts.keys.list(&self.store, &range, Consistency::Local).await?;
+        let page = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
         Ok(page.entries.iter().filter_map(|(key, entry)| read_pressure(key, entry)).collect())
     }
 }

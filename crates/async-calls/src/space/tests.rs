@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     CallOptions, CallQueue, Config, Dispatcher, NewCall, calls_store,
     encoding::{KnownRequest, Stored as _},
-    fake::{catalog_with, queue, view_of_nodes},
+    fake::{catalog_with, lagging_queue, queue, view_of_nodes},
     record::StoredBody,
     upkeep::run_upkeep,
 };
@@ -248,6 +248,25 @@ async fn a_new_leader_stops_a_flood_at_its_share() {
         sleep(Duration::from_millis(3)).await;
     }
     assert!((100..135).contains(&accepted), "{accepted} calls were accepted, and the share holds 100");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_replica_lags_stops_a_flood_too() {
+    let catalog = catalog_with(&FUNCTIONS).await;
+    let mut bench = Bench::start_with(&catalog, TOTAL).await;
+    bench.queue.set_paused(&job("lab"), true).await.unwrap();
+    bench.queue.set_paused(&job("lab2"), true).await.unwrap();
+    bench.queue = lagging_queue(bench.queue.config.clone(), &bench.keys, catalog.watch());
+
+    let mut accepted = 0;
+    while bench.send("lab", "/200/0", 20_000, CallOptions::default()).await.is_ok() {
+        accepted += 1;
+        sleep(Duration::from_millis(100)).await;
+    }
+    assert!((100..115).contains(&accepted), "{accepted} calls were accepted, and the share holds 100");
+
+    while bench.send("lab2", "/200/0", 20_000, CallOptions::default()).await.is_ok() {}
+    assert!(bench.keys.state().stored_bytes(None) <= TOTAL / 8 * 7, "a flood has used the reserve");
 }
 
 #[tokio::test(start_paused = true)]
