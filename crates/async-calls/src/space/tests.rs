@@ -114,6 +114,17 @@ impl Bench {
         panic!("no call of {namespace} was refused");
     }
 
+    /// Sends calls of about 20 KB that have to wait, until one is refused. Returns how many were accepted.
+    async fn fill_with_backlog(&self, namespace: &str, interval_ms: u64) -> usize {
+        self.queue.set_paused(&job(namespace), true).await.unwrap();
+        let mut accepted = 0;
+        while self.send(namespace, "/200/0", 20_000, CallOptions::default()).await.is_ok() {
+            accepted += 1;
+            sleep(Duration::from_millis(interval_ms)).await;
+        }
+        accepted
+    }
+
     async fn are_known(&self, ids: &[InvocationId]) -> Vec<bool> {
         let mut known = Vec::new();
         for id in ids {
@@ -233,39 +244,32 @@ impl StoreReplica for WatchedReplica {
     }
 }
 
+/// The share of a second flood holds about 50 calls, and the store has space for 74.
+fn assert_second_flood_was_stopped(accepted: usize) {
+    assert!((45..60).contains(&accepted), "{accepted} calls of the second flood were accepted");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_new_leader_stops_a_flood_at_its_share() {
     let bench = Bench::start().await;
-    bench.queue.set_paused(&job("lab"), true).await.unwrap();
+    bench.fill_with_backlog("lab", 0).await;
     bench.keys.set_leading(false);
     tokio::spawn(run_upkeep(Arc::clone(&bench.queue), Arc::new(WatchedReplica(Arc::clone(&bench.keys)))));
     sleep(Duration::from_millis(50)).await;
 
     bench.keys.set_leading(true);
-    let mut accepted = 0;
-    while bench.send("lab", "/200/0", 20_000, CallOptions::default()).await.is_ok() {
-        accepted += 1;
-        sleep(Duration::from_millis(3)).await;
-    }
-    assert!((100..135).contains(&accepted), "{accepted} calls were accepted, and the share holds 100");
+    assert_second_flood_was_stopped(bench.fill_with_backlog("lab2", 6).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_whose_replica_lags_stops_a_flood_too() {
     let catalog = catalog_with(&FUNCTIONS).await;
     let mut bench = Bench::start_with(&catalog, TOTAL).await;
-    bench.queue.set_paused(&job("lab"), true).await.unwrap();
-    bench.queue.set_paused(&job("lab2"), true).await.unwrap();
     bench.queue = lagging_queue(bench.queue.config.clone(), &bench.keys, catalog.watch());
+    bench.fill_with_backlog("lab", 0).await;
+    assert_second_flood_was_stopped(bench.fill_with_backlog("lab2", 100).await);
 
-    let mut accepted = 0;
-    while bench.send("lab", "/200/0", 20_000, CallOptions::default()).await.is_ok() {
-        accepted += 1;
-        sleep(Duration::from_millis(100)).await;
-    }
-    assert!((100..115).contains(&accepted), "{accepted} calls were accepted, and the share holds 100");
-
-    while bench.send("lab2", "/200/0", 20_000, CallOptions::default()).await.is_ok() {}
+    bench.fill_with_backlog("lab3", 0).await;
     assert!(bench.keys.state().stored_bytes(None) <= TOTAL / 8 * 7, "a flood has used the reserve");
 }
 
