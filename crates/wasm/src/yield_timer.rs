@@ -9,6 +9,7 @@ use std::{
     io,
     pin::Pin,
     ptr,
+    sync::atomic::{AtomicPtr, AtomicU64, Ordering::SeqCst},
     task::{Context, Poll},
     time::Duration,
 };
@@ -19,6 +20,10 @@ thread_local! {
     /// `None` if the system refuses it; guests then only have their low priority.
     static TIMER: Option<ThreadTimer> =
         ThreadTimer::new().inspect_err(|error| debug!(%error, "cannot create a timer for this guest thread")).ok();
+
+    /// For the signal handler, which must not initialise anything: the timer, and its interval while a guest runs.
+    static RUNNING_TIMER: AtomicPtr<libc::c_void> = const { AtomicPtr::new(ptr::null_mut()) };
+    static INTERVAL_NANOS: AtomicU64 = const { AtomicU64::new(0) };
 }
 
 pin_project_lite::pin_project! {
@@ -84,11 +89,20 @@ impl ThreadTimer {
     }
 
     fn set_interval(&self, interval: Duration) {
-        let time = libc::timespec { tv_sec: interval.as_secs().cast_signed(), tv_nsec: interval.subsec_nanos().into() };
-        let setting = libc::itimerspec { it_interval: time, it_value: time };
-        // SAFETY: the timer exists, and the pointer is valid during the call. It fails only for invalid arguments.
-        unsafe { libc::timer_settime(self.0, 0, &raw const setting, ptr::null_mut()) };
+        RUNNING_TIMER.with(|timer| timer.store(self.0, SeqCst));
+        INTERVAL_NANOS.with(|nanos| nanos.store(interval.as_nanos().try_into().unwrap_or(u64::MAX), SeqCst));
+        signal_once_after(interval);
     }
+}
+
+/// With a delay of zero, the timer stops.
+fn signal_once_after(delay: Duration) {
+    let it_value = libc::timespec { tv_sec: delay.as_secs().cast_signed(), tv_nsec: delay.subsec_nanos().into() };
+    let setting = libc::itimerspec { it_interval: libc::timespec { tv_sec: 0, tv_nsec: 0 }, it_value };
+    let timer = RUNNING_TIMER.with(|timer| timer.load(SeqCst));
+    // SAFETY: `set_interval` has stored a timer that exists, and the pointer is valid during the call. It fails only
+    // for invalid arguments.
+    unsafe { libc::timer_settime(timer, 0, &raw const setting, ptr::null_mut()) };
 }
 
 impl Drop for ThreadTimer {
@@ -104,13 +118,22 @@ impl Drop for RunningTimer<'_> {
     }
 }
 
+/// The next interval begins when the thread has its core back. A periodic timer would expire while others use the core,
+/// and the guest would yield again before it has computed anything.
 extern "C" fn yield_core(_: libc::c_int) {
-    std::thread::yield_now();
+    let interval = Duration::from_nanos(INTERVAL_NANOS.with(|nanos| nanos.load(SeqCst)));
+    if !interval.is_zero() {
+        std::thread::yield_now();
+        signal_once_after(interval);
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use rustix::thread::{NanosleepRelativeResult, Timespec, nanosleep};
+    use std::{sync::atomic::AtomicBool, thread};
+
+    use onrush_system::thread_cpu_time;
+    use rustix::thread::{CpuSet, NanosleepRelativeResult, Timespec, nanosleep, sched_getcpu, sched_setaffinity};
 
     use super::*;
 
@@ -124,5 +147,24 @@ mod tests {
         assert!(YieldingGuest::new(guest, Duration::from_millis(1)).await);
         let next_guest = async { is_signalled_within(Duration::from_millis(20)) };
         assert!(!YieldingGuest::new(next_guest, Duration::ZERO).await);
+    }
+
+    /// Computes for `time`, unless another thread finishes before.
+    fn finishes_first(time: Duration, has_winner: &AtomicBool) -> bool {
+        let end = thread_cpu_time() + time;
+        while thread_cpu_time() < end && !has_winner.load(SeqCst) {}
+        !has_winner.swap(true, SeqCst)
+    }
+
+    #[tokio::test]
+    async fn a_guest_makes_progress_on_a_core_that_another_thread_never_leaves() {
+        static HAS_WINNER: AtomicBool = AtomicBool::new(false);
+        let mut core = CpuSet::new();
+        core.set(sched_getcpu());
+        sched_setaffinity(None, &core).unwrap();
+
+        thread::spawn(|| finishes_first(Duration::from_secs(2), &HAS_WINNER));
+        let guest = async { finishes_first(Duration::from_millis(30), &HAS_WINNER) };
+        assert!(YieldingGuest::new(guest, Duration::from_micros(500)).await);
     }
 }
