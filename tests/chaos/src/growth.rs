@@ -6,7 +6,7 @@ mod tick_receiver; // the runs of a schedule
 
 use std::{fs, path::Path, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use onrush_client::ClientOptions;
 use onrush_tests::{
     Member, NodeProcess, Output, cluster::TIMEOUT, guests, process, shortcuts::CODE_CACHE_VARIABLE, wait,
@@ -66,6 +66,8 @@ struct Operator<'a> {
     /// The members, the oldest first.
     nodes: Vec<Member>,
     joined: usize,
+    /// When each step began.
+    steps: Vec<(Instant, String)>,
     admin_token: Option<String>,
     clients: Clients,
 }
@@ -87,6 +89,7 @@ pub(crate) async fn play(scenario: &GrowthScenario, binary: &Path, logs: &Path) 
         logs,
         nodes: Vec::new(),
         joined: 0,
+        steps: Vec::new(),
         admin_token: None,
         clients,
     };
@@ -101,7 +104,8 @@ pub(crate) async fn play(scenario: &GrowthScenario, binary: &Path, logs: &Path) 
     let started = Instant::now();
     operator.change_nodes().await?;
     ticks.wait_for_next().await;
-    let longest_gap = ticks.longest_gap();
+    let gap = ticks.longest_gap().context("the schedule has never run")?;
+    let longest_gap = gap.end - gap.start;
     let sent = load.finish().await?;
     println!(
         "  {} nodes joined in {:.0} s; longest gap of the schedule: {longest_gap:.1?}",
@@ -110,7 +114,8 @@ pub(crate) async fn play(scenario: &GrowthScenario, binary: &Path, logs: &Path) 
     );
 
     operator.clients.verify(&sent).await?;
-    ensure!(longest_gap <= scenario.max_gap, "the schedule had a gap of {longest_gap:.1?}");
+    let step = operator.steps.iter().rfind(|(began, _)| *began <= gap.start).map_or("", |(_, step)| step);
+    ensure!(longest_gap <= scenario.max_gap, "the schedule had a gap of {longest_gap:.1?} after the step `{step}`");
     Ok(())
 }
 
@@ -131,6 +136,7 @@ impl Operator<'_> {
     /// Starts these nodes at the same time, and waits until they are ready.
     async fn join(&mut self, count: usize) -> anyhow::Result<()> {
         let first_new = self.nodes.len();
+        self.steps.push((Instant::now(), format!("{count} join {first_new}")));
         let first_dir = self.root.join("n1");
         for _ in 0..count {
             self.joined += 1;
@@ -162,6 +168,7 @@ impl Operator<'_> {
     /// runs.
     async fn retire(&mut self, index: usize, is_stopped_first: bool) -> anyhow::Result<()> {
         let mut node = self.nodes.remove(index);
+        self.steps.push((Instant::now(), format!("retire {}", node.name)));
         self.clients.remove_node(&node.name).await;
         if is_stopped_first {
             self.run(&["node", "drain", &node.name]).await?;

@@ -1,6 +1,6 @@
 //! Receives the result of each run of a schedule, and measures the time between them.
 
-use std::time::Duration;
+use std::ops::Range;
 
 use onrush_tests::cluster::TIMEOUT;
 use tokio::{
@@ -40,11 +40,11 @@ impl TickReceiver {
         let _has_arrived = timeout(TIMEOUT, self.arrivals.subscribe().changed()).await.is_ok();
     }
 
-    /// The longest time without a run, between the first one and now.
-    pub(super) fn longest_gap(&self) -> Duration {
+    /// The longest time without a run, between the first one and now. `None` if there was no run.
+    pub(super) fn longest_gap(&self) -> Option<Range<Instant>> {
         let mut times = self.arrivals.borrow().clone();
         times.push(Instant::now());
-        times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(Duration::MAX)
+        times.array_windows().map(|&[start, end]| start..end).max_by_key(|gap| gap.end - gap.start)
     }
 }
 
