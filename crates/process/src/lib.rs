@@ -6,7 +6,6 @@
 //!
 //! Knows: how a program is unpacked, isolated from its host, started, called and ended.
 //! Does not know: clients, and the other nodes of the cluster.
-mod bounded_body; // streams that are longer than their `content-length`
 mod call_context; // a call's client context and trace id
 mod config;
 pub mod confine; // isolation of programs from their host

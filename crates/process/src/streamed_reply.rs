@@ -9,17 +9,14 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::{Buf as _, Bytes, BytesMut};
-use http::{
-    HeaderMap, HeaderName, HeaderValue,
-    header::{CONTENT_LENGTH, CONTENT_TYPE},
-};
+use http::{HeaderMap, HeaderName, HeaderValue, header::CONTENT_TYPE};
 use http_body::Frame;
 use http_body_util::BodyExt as _;
-use onrush_invoke::{Body, BodyError, EVENT_ANSWERED, EVENT_OUTCOME, InvokeError, announced_length};
+use onrush_invoke::{Body, BodyError, EVENT_ANSWERED, EVENT_OUTCOME, InvokeError};
 use onrush_types::Code;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::{bounded_body::refuse_excess, http_event, runtime_api::describe_error};
+use crate::{http_event, runtime_api::describe_error};
 
 /// A reply of this type begins with its status and headers as JSON, which this many zero bytes separate from the body.
 const WITH_HEAD: &str = "application/vnd.awslambda.http-integration-response";
@@ -168,22 +165,10 @@ impl StreamedReply {
         let content_type = content_type.unwrap_or(HeaderValue::from_static("application/octet-stream"));
         head.headers.insert(CONTENT_TYPE, content_type);
         let first = if has_head { read_head(&mut chunks, &mut head).await } else { Ok(Bytes::new()) };
-        let response = first.map(|first| join_parts(head, Body::stream(ReplyBody { first, chunks, has_ended: false })));
+        let response = first
+            .map(|first| http::Response::from_parts(head, Body::stream(ReplyBody { first, chunks, has_ended: false })));
         (response, written)
     }
-}
-
-/// A response that its reader cannot cut at a `content-length` that is too small.
-fn join_parts(mut head: http::response::Parts, mut body: Body) -> http::Response<Body> {
-    match announced_length(&head.headers) {
-        // The head alone would be a complete response.
-        Some(0) => {
-            head.headers.remove(CONTENT_LENGTH);
-        }
-        Some(length) => body = refuse_excess(body, length, Code::FunctionFailed),
-        None => {}
-    }
-    http::Response::from_parts(head, body)
 }
 
 /// Reads the head. Returns the beginning of the body, if it came in the same chunk.

@@ -133,7 +133,8 @@ impl Prepared for WasmVersion {
         match reply? {
             DrivenReply::Complete(response) => Ok(response),
             DrivenReply::Streaming { response, first_frames } => {
-                let remaining = content_length(response.headers());
+                // A reader would not poll a body that it knows to be empty, and so miss its failure.
+                let remaining = content_length(response.headers()).filter(|length| *length > 0);
                 Ok(response
                     .map(|rest| Body::stream(StreamedBody { first_frames, rest, state, _guest: guest, remaining })))
             }

@@ -12,8 +12,6 @@ use onrush_invoke::{Body, BodyError, InvokeError, announced_length};
 use onrush_runtime::CallStopped;
 use onrush_types::Code;
 
-use crate::bounded_body::refuse_excess;
-
 /// Of a response to a call: why the call has failed, as the name of a form's field.
 const FAILURE: HeaderName = HeaderName::from_static("x-onrush-failure");
 
@@ -67,10 +65,9 @@ pub(crate) async fn restore_length(request: &mut Request<Body>) -> Result<(), Bo
     headers.insert(CONTENT_LENGTH, declared);
     let Some(length) = announced_length(headers) else { return Ok(()) };
 
-    let body = refuse_excess(std::mem::take(request.body_mut()), length, Code::BadRequest);
+    let body = std::mem::take(request.body_mut()).expect_length(length, Code::BadRequest)?;
     // An HTTP client does not read a body that is announced as empty.
-    let body = if length == 0 { Body::whole(Box::pin(body.collect(0)).await?) } else { body };
-    *request.body_mut() = body.expect_length(length, Code::BadRequest)?;
+    *request.body_mut() = if length == 0 { Body::whole(Box::pin(body.collect(0)).await?) } else { body };
     Ok(())
 }
 

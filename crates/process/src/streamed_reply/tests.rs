@@ -39,17 +39,6 @@ async fn a_head_may_be_split_and_share_a_chunk_with_the_body() {
 }
 
 #[tokio::test]
-async fn a_reply_is_not_cut_at_its_content_length() {
-    let head = b"{\"headers\":{\"content-length\":4}}\0\0\0\0\0\0\0\0";
-    assert!(read_reply(WITH_HEAD, &[head, b"page", b"footer"]).await.unwrap().body.is_err());
-
-    let head = b"{\"headers\":{\"content-length\":0}}\0\0\0\0\0\0\0\0";
-    let reply = read_reply(WITH_HEAD, &[head, b"page"]).await.unwrap();
-    assert!(!reply.headers.contains_key(CONTENT_LENGTH));
-    assert_eq!(reply.body.unwrap(), "page");
-}
-
-#[tokio::test]
 async fn a_reply_of_another_type_is_only_a_body() {
     let reply = read_reply("text/plain", &[b"a", b"b"]).await.unwrap();
     assert_eq!((reply.status, reply.body.unwrap().as_ref()), (200, &b"ab"[..]));
