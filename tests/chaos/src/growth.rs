@@ -136,7 +136,7 @@ impl Operator<'_> {
     /// Starts these nodes at the same time, and waits until they are ready.
     async fn join(&mut self, count: usize) -> anyhow::Result<()> {
         let first_new = self.nodes.len();
-        self.steps.push((Instant::now(), format!("{count} join {first_new}")));
+        self.steps.push((Instant::now(), format!("grow from {first_new} to {} nodes", first_new + count)));
         let first_dir = self.root.join("n1");
         for _ in 0..count {
             self.joined += 1;
