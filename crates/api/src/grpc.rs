@@ -6,6 +6,7 @@ mod async_calls;
 mod cluster;
 pub(crate) mod deadline; // ends a request at its `grpc-timeout`
 mod functions;
+mod gzip; // inflates compressed requests
 mod health;
 mod invocations;
 mod paging; // pages of the catalog's lists
@@ -30,9 +31,13 @@ use onrush_proto::{
     },
 };
 use onrush_types::Code;
-use tonic::{codec::CompressionEncoding, service::Routes};
+use tonic::{
+    codec::CompressionEncoding,
+    service::{LayerExt as _, Routes},
+};
 use tonic_health::pb::{FILE_DESCRIPTOR_SET as HEALTH_DESCRIPTORS, health_server::HealthServer};
 use tonic_reflection::server::Builder;
+use tower::util::MapRequestLayer;
 
 use crate::{Api, ApiError};
 
@@ -42,6 +47,9 @@ struct GrpcService(Arc<Api>);
 
 /// Size of a message beside the body in it.
 const MESSAGE_OVERHEAD: usize = 1 << 20;
+
+/// Size of a message without a body or migrations. It is the default of all gRPC libraries.
+const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Size of a release with the migrations of several databases.
 const MAX_RELEASE_BYTES: usize = 4 * onrush_sql::MAX_MIGRATION_BYTES;
@@ -58,12 +66,19 @@ pub(crate) fn routes(api: &Arc<Api>) -> Result<Routes, ApiError> {
     let broken = |error| ApiError::new(Code::Internal, format!("reflection cannot be built: {error}"));
     macro_rules! serve {
         ($server:ident) => {
-            $server::new(service.clone()).accept_compressed(CompressionEncoding::Gzip)
+            serve!($server, MAX_MESSAGE_BYTES)
+        };
+        ($server:ident, $max_bytes:expr) => {
+            serve!($server::new(service.clone()), $max_bytes)
+        };
+        ($server:expr, $max_bytes:expr) => {
+            MapRequestLayer::new(move |request| gzip::inflate_request(request, $max_bytes))
+                .named_layer($server.accept_compressed(CompressionEncoding::Gzip).max_decoding_message_size($max_bytes))
         };
     }
     Ok(Routes::new(serve!(FunctionsServer))
         .add_service(serve!(AliasesServer))
-        .add_service(serve!(AppsServer).max_decoding_message_size(MAX_RELEASE_BYTES))
+        .add_service(serve!(AppsServer, MAX_RELEASE_BYTES))
         .add_service(serve!(HostsServer))
         .add_service(serve!(RoutesServer))
         .add_service(serve!(TokensServer))
@@ -71,12 +86,12 @@ pub(crate) fn routes(api: &Arc<Api>) -> Result<Routes, ApiError> {
         .add_service(serve!(StoresServer))
         .add_service(serve!(TriggersServer))
         .add_service(serve!(ClusterServer))
-        .add_service(serve!(InvocationsServer).max_decoding_message_size(largest))
-        .add_service(serve!(CallsServer).max_decoding_message_size(largest))
-        .add_service(serve!(WorkflowsServer).max_decoding_message_size(largest))
+        .add_service(serve!(InvocationsServer, largest))
+        .add_service(serve!(CallsServer, largest))
+        .add_service(serve!(WorkflowsServer, largest))
         .add_service(serve!(HealthServer))
-        .add_service(describe().build_v1().map_err(broken)?.accept_compressed(CompressionEncoding::Gzip))
-        .add_service(describe().build_v1alpha().map_err(broken)?.accept_compressed(CompressionEncoding::Gzip))
+        .add_service(serve!(describe().build_v1().map_err(broken)?, MAX_MESSAGE_BYTES))
+        .add_service(serve!(describe().build_v1alpha().map_err(broken)?, MAX_MESSAGE_BYTES))
         .prepare())
 }
 
