@@ -12,7 +12,10 @@ use onrush_catalog::Catalog;
 use onrush_invoke::InvokeError;
 use onrush_route_table::{RouteTable, TableContext};
 use onrush_types::{ClusterView, FunctionName};
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep_until},
+};
 
 use crate::{
     Config,
@@ -28,6 +31,9 @@ const REBUILD_PAUSE: Duration = Duration::from_millis(5);
 
 /// Delay of a rebuild that no request waits for, so that many writes in a row cause only one.
 const REBUILD_DELAY: Duration = Duration::from_millis(50);
+
+/// Time in which a node that has started hears all living nodes by gossip. That takes about a second.
+const GOSSIP_SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// The routes of the current catalog.
 pub(crate) struct RouteUpdates {
@@ -118,9 +124,11 @@ impl RouteUpdates {
     async fn follow_cluster(&self) -> std::convert::Infallible {
         let mut catalog = self.catalog.clone();
         let mut view = self.view.clone();
+        let settled_at = Instant::now() + GOSSIP_SETTLE_TIME;
         loop {
             let current = catalog.borrow_and_update().clone();
-            self.context.gateways.set(count_gateways(&current, &view.borrow_and_update()));
+            let is_settled = Instant::now() >= settled_at;
+            self.context.gateways.set(count_gateways(&current, &view.borrow_and_update(), is_settled));
             if !self.table.borrow().is_built_from(&current) {
                 let _needed_now = tokio::time::timeout(REBUILD_DELAY, self.rebuild_needed.notified()).await.is_ok();
                 let current = catalog.borrow_and_update().clone();
@@ -131,6 +139,7 @@ impl RouteUpdates {
                 changed = catalog.changed() => changed.is_err(),
                 // Without its sender, the view stays as it is.
                 Ok(()) = view.changed() => false,
+                () = sleep_until(settled_at), if !is_settled => false,
                 else => true,
             };
             if has_ended {
@@ -167,10 +176,14 @@ fn warn_of_open_names(table: &RouteTable, previous: &RouteTable) {
     }
 }
 
-/// Number of gateways that accept calls: alive, with the role, and not cordoned.
-fn count_gateways(catalog: &Catalog, view: &ClusterView) -> u32 {
+/// Number of gateways that accept calls: alive, with the role, and not cordoned. Until gossip `is_settled`, all
+/// registered ones count as alive. Otherwise, a gateway that has just started would admit the whole cluster's rate.
+fn count_gateways(catalog: &Catalog, view: &ClusterView, is_settled: bool) -> u32 {
     let is_cordoned = |id| catalog.nodes.get(&id).is_some_and(|node| node.cordoned);
-    let count = view.alive().filter(|node| node.roles.gateway && !is_cordoned(node.id)).count();
+    let alive = view.alive().map(|node| (node.id, node.roles));
+    let unheard = catalog.nodes.values().filter(|node| !is_settled && !view.is_alive(node.id));
+    let nodes = alive.chain(unheard.map(|node| (node.id, node.roles)));
+    let count = nodes.filter(|(id, roles)| roles.gateway && !is_cordoned(*id)).count();
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
@@ -223,6 +236,31 @@ mod tests {
                 catalog.nodes.insert(id, Arc::new(record));
             }
         }
-        assert_eq!(count_gateways(&catalog, &view), 2);
+        assert_eq!(count_gateways(&catalog, &view, true), 2);
+        assert_eq!(count_gateways(&catalog, &view, false), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_gateway_that_has_just_started_shares_rates_with_those_that_it_has_not_heard() {
+        let mut catalog = Catalog::default();
+        for id in [1, 2, 3].map(NodeId) {
+            let (name, roles) = (format!("n{id}").parse().unwrap(), Roles::default());
+            let record = NodeRecord { id, name, peer: String::new(), roles, cordoned: false, zone: None };
+            catalog.nodes.insert(id, Arc::new(record));
+        }
+        let catalog = watch::Sender::new(Arc::new(catalog));
+        let view = watch::Sender::new(Arc::new(ClusterView::empty(NodeId(1))));
+        let updates = RouteUpdates::new(catalog.subscribe(), view.subscribe(), &Config::default(), false);
+        let counts = async {
+            updates.current_table().await;
+            let at_first = updates.context.gateways.count();
+            tokio::time::sleep(2 * GOSSIP_SETTLE_TIME).await;
+            (at_first, updates.context.gateways.count())
+        };
+        tokio::select! {
+            biased;
+            never = updates.follow_cluster() => match never {},
+            counts = counts => assert_eq!(counts, (3, 1)),
+        }
     }
 }

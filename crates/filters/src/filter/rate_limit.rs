@@ -87,7 +87,8 @@ impl Filter for RateLimit {
             form: r#""gateway" or "cluster""#,
             default: Some("gateway"),
             meaning: "whether the rate holds for each gateway or for the cluster. For the cluster, each gateway \
-                admits its share: the rate divided by the number of gateways that are alive and not cordoned",
+                admits its share: the rate divided by the number of gateways that are alive and not cordoned. In its \
+                first 3 s, a gateway takes all registered gateways for alive",
         },
         FilterParameter {
             name: "callers",
