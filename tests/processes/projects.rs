@@ -3,6 +3,7 @@
 mod commands;
 mod dependencies;
 mod frameworks;
+mod handover;
 mod hosts;
 mod large_code;
 mod scratch;

@@ -8,8 +8,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, Vector};
 use onrush_types::{
-    ClusterId, ClusterVersion, DatabaseName, DatabaseSpec, FunctionName, Label, NodeId, ReleaseNumber, RequestId,
-    Revision, Roles, RouteName, RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
+    ClusterId, ClusterVersion, DatabaseName, DatabaseSpec, FunctionName, Label, NodeId, Qualifier, ReleaseNumber,
+    RequestId, Revision, Roles, RouteName, RouteSpec, SecretName, VersionNumber, WorkflowName, WorkflowSpec,
 };
 
 use crate::{ActiveKeys, App, AppName, Committed, Eras, Function, FunctionVersion, SecretRecord, TokenRecord, Trigger};
@@ -207,5 +207,12 @@ impl Catalog {
     /// Routes that point to a function, by name.
     pub fn routes_to(&self, function: &FunctionName) -> impl Iterator<Item = &Arc<Route>> {
         self.routes_in(&function.namespace).filter(move |route| route.spec.function == function.name)
+    }
+
+    /// Whether an alias or a route names this version by its number.
+    pub fn names_version(&self, function: &FunctionName, number: VersionNumber) -> bool {
+        let aliases = self.functions.get(function).into_iter().flat_map(|function| function.aliases.values());
+        aliases.flat_map(|alias| alias.target.versions()).any(|named| named == number)
+            || self.routes_to(function).any(|route| route.spec.qualifier == Qualifier::Version(number))
     }
 }

@@ -20,7 +20,7 @@ use std::{
 
 use onrush_invoke::{Deadline, InvokeError, ParentCall, SessionRoute};
 use onrush_runtime::{CallLife, Permit};
-use onrush_types::{Code, FunctionName, InvocationId, Origin, VersionNumber};
+use onrush_types::{Code, FunctionName, InvocationId, Origin};
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
@@ -40,7 +40,8 @@ const PACING_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct ProcessPool {
     pub(crate) template: Arc<ProcessTemplate>,
     pub(crate) function: FunctionName,
-    pub(crate) version: VersionNumber,
+    /// Whether a newer version gets its calls, so that it keeps no warm or frozen process.
+    pub(crate) is_replaced: AtomicBool,
     usage: PoolUsage,
     /// One for each call that the configured number of processes can take.
     permits: Arc<Semaphore>,
@@ -54,7 +55,7 @@ pub(crate) struct ProcessPool {
 type LeaseSender = oneshot::Sender<Result<ProcessLease, InvokeError>>;
 
 impl ProcessPool {
-    pub(crate) fn new(template: ProcessTemplate, function: FunctionName, version: VersionNumber) -> Arc<Self> {
+    pub(crate) fn new(template: ProcessTemplate, function: FunctionName) -> Arc<Self> {
         let template = Arc::new(template);
         let state = PoolState::new(&template);
         let capacity = state.max_capacity().min(Semaphore::MAX_PERMITS);
@@ -63,7 +64,7 @@ impl ProcessPool {
         Arc::new(Self {
             template,
             function,
-            version,
+            is_replaced: AtomicBool::new(false),
             usage: PoolUsage::new(capacity),
             permits,
             state,
@@ -78,6 +79,10 @@ impl ProcessPool {
             InvokeError::refused(Code::Overloaded, "all processes that the function may have on this node are busy")
         };
         Arc::clone(&self.permits).try_acquire_owned().map_err(full)
+    }
+
+    pub(crate) fn has_calls(&self) -> bool {
+        self.permits.available_permits() < self.max_capacity()
     }
 
     /// Waits for a process that can take a call, and starts one if necessary.
@@ -195,9 +200,10 @@ impl ProcessPool {
     }
 
     /// Ends or freezes processes that have been idle for too long, and starts missing warm ones.
-    pub(crate) fn maintain(self: &Arc<Self>, is_newest: bool) {
+    pub(crate) fn maintain(self: &Arc<Self>) {
+        let is_current = !self.is_replaced.load(Ordering::Relaxed);
         let warm = usize::try_from(self.template.spec.process.warm).unwrap_or(usize::MAX);
-        let idle = self.state.lock().evict_idle(warm, is_newest, Instant::now());
+        let idle = self.state.lock().evict_idle(warm, is_current, Instant::now());
         for instance in idle {
             tokio::spawn(instance.stop());
         }

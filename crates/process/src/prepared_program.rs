@@ -168,6 +168,14 @@ impl Prepared for PreparedProgram {
         Ok(())
     }
 
+    fn has_calls(&self) -> bool {
+        self.pool.has_calls()
+    }
+
+    fn set_replaced(&self, is_replaced: bool) {
+        self.pool.is_replaced.store(is_replaced, Ordering::Relaxed);
+    }
+
     fn start_failure(&self) -> Option<String> {
         self.pool.start_failure().map(|error| error.to_string())
     }

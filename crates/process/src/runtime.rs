@@ -1,7 +1,6 @@
 //! The runtime: unpacks packages and keeps a pool of processes for each version.
 
 use std::{
-    collections::HashMap,
     path::PathBuf,
     sync::{Arc, OnceLock, Weak, atomic::AtomicBool},
     time::Duration,
@@ -163,8 +162,7 @@ impl ProcessRuntime {
         entry: EntryPoint,
     ) -> Result<Arc<dyn Prepared>, PrepareError> {
         let function = artifact.function.clone();
-        let version = artifact.version;
-        let pool = ProcessPool::new(self.create_template(artifact, spec, files, sandbox, entry)?, function, version);
+        let pool = ProcessPool::new(self.create_template(artifact, spec, files, sandbox, entry)?, function);
         self.pools.lock().push(Arc::downgrade(&pool));
         Ok(Arc::new(PreparedProgram::new(pool)))
     }
@@ -230,14 +228,7 @@ async fn maintain_pools(pools: Weak<PoolList>, folder: Weak<UnpackFolder>, confi
         let Some((pools, folder)) = pools.upgrade().zip(folder.upgrade()) else { return };
         folder.delete_unused(KEEP_UNUSED);
         let in_use = pools_in_use(&pools);
-        let mut newest = HashMap::new();
-        for pool in &in_use {
-            let newest = newest.entry(&pool.function).or_insert(pool.version);
-            *newest = pool.version.max(*newest);
-        }
-        for pool in &in_use {
-            pool.maintain(newest.get(&pool.function) == Some(&pool.version));
-        }
+        in_use.iter().for_each(ProcessPool::maintain);
         evict_frozen(&in_use, &config, &memory);
     }
 }

@@ -298,6 +298,14 @@ pub trait Prepared: Send + Sync {
         Ok(())
     }
 
+    /// Whether a call runs, also after the head of its response.
+    fn has_calls(&self) -> bool {
+        false
+    }
+
+    /// Says whether a newer version gets the calls that this one had. If so, this one keeps no idle instance ready.
+    fn set_replaced(&self, _is_replaced: bool) {}
+
     /// Why the last start of an instance failed, if no instance runs.
     fn start_failure(&self) -> Option<String> {
         None

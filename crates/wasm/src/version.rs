@@ -145,6 +145,10 @@ impl Prepared for WasmVersion {
         self.template.config.function_capacity()
     }
 
+    fn has_calls(&self) -> bool {
+        self.offload.running_calls() > 0
+    }
+
     fn take_usage(&self) -> Usage {
         let instances = self.offload.running_calls() + self.instances.idle_count();
         let memory_bytes = self.instance_bytes.load(Relaxed) * instances as u64;

@@ -25,6 +25,7 @@ mod built_in; // the picture component
 mod cached_version; // one version, and how far its preparation is
 mod eviction; // which versions go, and when their memory is freed
 mod prepare; // artifact, secrets, runtime
+mod retirement; // replaced versions go soon
 
 /// Maximum number of start failures that a node reports.
 const MAX_REPORTED_FAILURES: usize = 100;

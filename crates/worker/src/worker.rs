@@ -200,14 +200,16 @@ impl Worker {
         Ok(())
     }
 
-    /// Tries whether an instance of a version that is ready starts on this node.
+    /// Tries whether an instance of a version that is ready starts on this node. An earlier version than the newest
+    /// keeps the instance, because an alias is about to return to it.
     ///
     /// # Errors
     /// Why it does not.
     pub async fn check_start(&self, function: &FunctionName, number: VersionNumber) -> Result<(), String> {
-        let prepared = self.versions.get(function, number).and_then(|version| version.prepared().cloned());
-        let Some(prepared) = prepared else { return Ok(()) };
-        prepared.check_start().await.map_err(|error| error.to_string())
+        let Some(version) = self.versions.get(function, number) else { return Ok(()) };
+        let Some(prepared) = version.prepared() else { return Ok(()) };
+        let started = if self.versions.has_successor(&version) { prepared.start_one() } else { prepared.check_start() };
+        started.await.map_err(|error| error.to_string())
     }
 
     /// Some of the versions that this node has tried and cannot run.

@@ -403,13 +403,13 @@ impl<P: PooledProcess, W: WaitingCall> PoolState<P, W> {
         self.take_waiting()
     }
 
-    /// Removes processes that have been idle for too long, and returns them. The newest version keeps `warm` ones, or
-    /// else its last one, which is frozen.
-    pub(super) fn evict_idle(&mut self, warm: usize, is_newest: bool, now: Instant) -> Vec<Arc<P>> {
-        self.warm = if is_newest { warm } else { 0 };
+    /// Removes processes that have been idle for too long, and returns them. A version that is not replaced keeps
+    /// `warm` ones, or else its last one, which is frozen.
+    pub(super) fn evict_idle(&mut self, warm: usize, is_current: bool, now: Instant) -> Vec<Arc<P>> {
+        self.warm = if is_current { warm } else { 0 };
         self.remove_ended();
         let timeout = self.limits.idle_timeout;
-        let freezes = is_newest && self.limits.may_freeze && warm == 0;
+        let freezes = is_current && self.limits.may_freeze && warm == 0;
         let kept = if freezes { 1 } else { self.warm };
         let mut left = self.members.len();
         let evicted = self.members.extract_if(.., |member| {

@@ -57,7 +57,7 @@ async fn a_call_past_its_deadline_does_not_end_other_calls_of_its_process() {
 }
 
 #[tokio::test]
-async fn only_the_newest_version_has_warm_processes() {
+async fn a_version_has_warm_processes_until_it_is_replaced() {
     let config = Config {
         housekeeping: Duration::from_millis(10),
         idle_timeout: Duration::from_millis(50),
@@ -76,6 +76,8 @@ async fn only_the_newest_version_has_warm_processes() {
     assert!(old.contains(&bench.get_root().await.unwrap()));
     let new = bench.prepare_version(4, &[("bootstrap", &script("new"))], two_warm).await;
     wait_until("two processes of the new version", || pids_of("new").len() == 2).await;
+    assert!(old.contains(&bench.get_root().await.unwrap()), "the start of another version replaces none");
+    bench.prepared.set_replaced(true);
     wait_until("the processes of the old version to end", || old.iter().all(|pid| !is_running(pid))).await;
     let request = http::Request::get("http://shop.example/").body(Body::empty()).unwrap();
     let reply = read_body(call(&new, request, LONG).await.unwrap()).await;

@@ -9,8 +9,10 @@ use onrush_catalog::{Function, FunctionVersion};
 use onrush_invoke::InvokeError;
 use onrush_runtime::Prepared;
 use onrush_types::Revision;
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
+use super::retirement::Retirement;
 use crate::{cap_share::CachedShare, function_table::FunctionState};
 
 /// Stands for "the function has no cap of its own".
@@ -30,6 +32,8 @@ pub(crate) struct CachedVersion {
     pub(super) state: watch::Sender<PrepareState>,
     /// The number of its last use; see [`VersionCache::mark_used`](super::VersionCache).
     pub(super) last_used: AtomicU64,
+    /// None unless it is replaced.
+    pub(super) retirement: Mutex<Option<Retirement>>,
 }
 
 #[derive(Clone)]
@@ -51,6 +55,7 @@ impl CachedVersion {
             prepared: OnceLock::new(),
             state: watch::Sender::new(PrepareState::NotStarted),
             last_used: AtomicU64::new(0),
+            retirement: Mutex::default(),
         })
     }
 

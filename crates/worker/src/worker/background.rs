@@ -48,7 +48,8 @@ impl Worker {
         outcome
     }
 
-    /// Samples the load, and admits more calls of programs that have stopped computing. Never returns.
+    /// Samples the load, retires replaced versions, and admits more calls of programs that have stopped computing. Never
+    /// returns.
     async fn follow_load(&self) {
         let mut sampled_at = Instant::now();
         let mut clock = ProcessClock::read();
@@ -56,6 +57,8 @@ impl Worker {
             sleep(SAMPLE_INTERVAL).await;
             let elapsed = std::mem::replace(&mut sampled_at, Instant::now()).elapsed();
             self.load_meter.sample_all(&self.versions, clock.advance(), elapsed);
+            let catalog = self.catalog.borrow().clone();
+            self.versions.retire_replaced(&catalog);
 
             for version in self.versions.called_versions() {
                 let Some((function, prepared)) = version.function_state.get().zip(version.prepared()) else { continue };

@@ -100,3 +100,46 @@ async fn a_call_that_may_go_to_another_node_is_refused_soon_where_no_version_is_
     assert_eq!(node.worker.await_ready(&name("f"), VersionNumber(1)).await, Ok(()), "it is prepared in any case");
     node.call(&target, "/").await.unwrap();
 }
+
+/// Whether version 1 is still there after this many more seconds.
+async fn is_first_kept_after(node: &TestNode, seconds: u64) -> bool {
+    for _ in 0..=seconds {
+        let catalog = node.store.watch().borrow().clone();
+        node.worker.versions.retire_replaced(&catalog);
+        tokio::time::advance(Duration::from_secs(1)).await;
+    }
+    node.worker.versions.len() == 2
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_version_is_retired_only_after_its_successor_is_ready() {
+    let node = test_node(Config::default());
+    let second = deploy_second_version(&node, |_, _| ()).await;
+    node.call(&newest(&second), "/").await.unwrap();
+    assert!(is_first_kept_after(&node, 8).await);
+
+    node.artifacts.gate.add_permits(100);
+    node.call(&second, "/").await.unwrap();
+    assert!(is_first_kept_after(&node, 3).await);
+    assert!(!is_first_kept_after(&node, 3).await);
+    assert!(node.worker.versions.get(&name("f"), VersionNumber(2)).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_version_stays_while_an_alias_or_calls_name_it() {
+    let node = test_node(Config::default());
+    let second = deploy_second_version(&node, |_, _| ()).await;
+    node.artifacts.gate.add_permits(100);
+    node.call(&second, "/").await.unwrap();
+    let (alias, target) = ("live".parse().unwrap(), "1".parse().unwrap());
+    node.commit(Command::SetAlias { name: name("f"), alias, target, annotations: None, expected: None }).await;
+    assert!(is_first_kept_after(&node, 600).await);
+
+    node.commit(Command::RemoveAlias { name: name("f"), alias: "live".parse().unwrap() }).await;
+    let first = CallTarget { version: VersionNumber(1), ..second };
+    for pause in [3, 3, 6, 12] {
+        node.call(&first, "/").await.unwrap();
+        assert!(is_first_kept_after(&node, pause).await, "{pause}");
+    }
+    assert!(!is_first_kept_after(&node, 10).await);
+}

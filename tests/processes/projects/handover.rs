@@ -1,0 +1,77 @@
+//! The processes of a version serve until their successor is ready, and end soon afterwards.
+
+use std::{fs, path::Path};
+
+use onrush_tests::{Cluster, cluster::TIMEOUT, process::Output, wait};
+
+use super::{SERVER, write_project};
+use crate::EXE;
+
+/// Unconfined programs can see the test's files.
+async fn start(settings: &str) -> Option<Cluster> {
+    super::has_requirements().then_some(())?;
+    Some(Cluster::start_with(EXE, 1, &format!("process-isolation = \"none\"\n{settings}")).await)
+}
+
+/// Releases a warm server. Each of its processes records its id, and then waits while the file `held` exists.
+async fn up(cluster: &Cluster, version: u32) -> Output {
+    let root = cluster.root().display();
+    let command = format!(
+        "echo $$ >> {root}/started-{version}; while test -e {root}/held; do sleep 0.05; done; exec python3 server.py"
+    );
+    let manifest = format!("[function.app]\nruntime = 'python'\ncommand = '{command}'\nwarm = 1\n");
+    let files = [("server.py", SERVER.as_bytes()), ("onrush.toml", manifest.as_bytes())];
+    let manifest = write_project(cluster, "app", &files).join("onrush.toml");
+    cluster.onrush(0, &["up", "-f", manifest.to_str().unwrap()]).await
+}
+
+/// The ids of the version's processes that have not ended.
+fn running(cluster: &Cluster, version: u32) -> Vec<String> {
+    let started = fs::read_to_string(cluster.root().join(format!("started-{version}"))).unwrap_or_default();
+    started.lines().filter(|id| Path::new("/proc").join(id).is_dir()).map(str::to_owned).collect()
+}
+
+async fn wait_for_processes(cluster: &Cluster, version: u32, are_wanted: bool) {
+    wait::until("the processes of a version", TIMEOUT, async || {
+        let running = running(cluster, version);
+        if running.is_empty() == are_wanted { Err(format!("{version}: {running:?}")) } else { Ok(()) }
+    })
+    .await;
+}
+
+/// The id of the process that answers.
+async fn ask(cluster: &Cluster, name: &str) -> String {
+    let url = format!("{}/function/{name}/", cluster.members[0].gateway());
+    cluster.http.post(url).body("result = os.getpid()").send().await.unwrap().text().await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_warm_process_serves_while_its_successor_starts() {
+    let Some(cluster) = start("[tune.process]\nidle-timeout = \"1ms\"\nhousekeeping = \"1ms\"").await else { return };
+    up(&cluster, 1).await.success();
+    let first = ask(&cluster, "app").await;
+    fs::write(cluster.root().join("held"), "").unwrap();
+
+    let calls = async {
+        wait_for_processes(&cluster, 2, true).await;
+        for _ in 0..20 {
+            assert_eq!(ask(&cluster, "app").await, first);
+        }
+        fs::remove_file(cluster.root().join("held")).unwrap();
+    };
+    tokio::join!(up(&cluster, 2), calls).0.success();
+    wait_for_processes(&cluster, 1, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_version_ends_soon_and_starts_before_an_alias_returns_to_it() {
+    let Some(cluster) = start("").await else { return };
+    up(&cluster, 1).await.success();
+    up(&cluster, 2).await.success();
+    cluster.onrush(0, &["alias", "set", "app", "live", "2"]).await.success();
+    wait_for_processes(&cluster, 1, false).await;
+
+    cluster.onrush(0, &["alias", "set", "app", "live", "1"]).await.success();
+    let started = running(&cluster, 1);
+    assert!(started.contains(&ask(&cluster, "app@live").await), "{started:?}");
+}
