@@ -5,11 +5,12 @@ use std::iter;
 use bytes::Bytes;
 use futures::stream;
 use onrush_proto::v1::{
-    DeployDone, DeployRequest, DeployStep, DescribeRequest, Function, FunctionSpec, ListRequest, RemoveRequest,
-    UploadHead, UploadRequest, deploy_event::Event, upload_request::Part,
+    DeployDone, DeployEvent, DeployRequest, DeployStep, DescribeRequest, Function, FunctionSpec, ListRequest,
+    RemoveRequest, RollbackFunctionRequest, UploadHead, UploadRequest, deploy_event::Event, upload_request::Part,
 };
 use onrush_types::{Code, Digest, FunctionRef};
 use sha2::{Digest as _, Sha256};
+use tonic::Streaming;
 
 use crate::{ApiClient, ClientError};
 
@@ -71,19 +72,23 @@ impl ApiClient {
     pub async fn deploy_uploaded(
         &self,
         request: DeployRequest,
-        mut on_step: impl FnMut(DeployStep),
+        on_step: impl FnMut(DeployStep),
     ) -> Result<DeployDone, ClientError> {
         let name = format!("{}.{}", request.name, request.namespace);
-        let mut events = self.functions().deploy(request).await?.into_inner();
-        while let Some(event) = events.message().await? {
-            match event.event {
-                Some(Event::Step(step)) => on_step(step),
-                Some(Event::Done(done)) => return Ok(done),
-                None => {}
-            }
-        }
-        let why = format!("the node did not report the outcome of the deploy; check it with `onrush describe {name}`");
-        Err(ClientError::new(Code::OutcomeUnknown, why))
+        follow_deploy(&name, self.functions().deploy(request).await?.into_inner(), on_step).await
+    }
+
+    /// Deploys the code and settings of an earlier version again. `on_step` gets each step as it begins.
+    ///
+    /// # Errors
+    /// [`ClientError`]; `conflict` if there is no previous version, or the request's `expected_revision` does not hold.
+    pub async fn roll_back(
+        &self,
+        request: RollbackFunctionRequest,
+        on_step: impl FnMut(DeployStep),
+    ) -> Result<DeployDone, ClientError> {
+        let name = format!("{}.{}", request.name, request.namespace);
+        follow_deploy(&name, self.functions().rollback(request).await?.into_inner(), on_step).await
     }
 
     /// The functions of one namespace, or of all that the token may read.
@@ -114,6 +119,22 @@ impl ApiClient {
         self.functions().remove(RemoveRequest { namespace, name, ..RemoveRequest::default() }).await?;
         Ok(())
     }
+}
+
+async fn follow_deploy(
+    name: &str,
+    mut events: Streaming<DeployEvent>,
+    mut on_step: impl FnMut(DeployStep),
+) -> Result<DeployDone, ClientError> {
+    while let Some(event) = events.message().await? {
+        match event.event {
+            Some(Event::Step(step)) => on_step(step),
+            Some(Event::Done(done)) => return Ok(done),
+            None => {}
+        }
+    }
+    let why = format!("the node did not report the outcome of the deploy; check it with `onrush describe {name}`");
+    Err(ClientError::new(Code::OutcomeUnknown, why))
 }
 
 /// The namespace and the name in `NAME[.NAMESPACE]`. A version is refused: removing `a@1` must not remove all of them.

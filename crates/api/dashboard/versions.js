@@ -28,8 +28,22 @@ export const specOf = (version) =>
  * @param {number} [expectedRevision] the cluster refuses if the function has changed since
  */
 export async function deployVersion(name, spec, expectedRevision) {
-  /** @type {DeployOutcome} */
-  const outcome = await change("PUT", pathOf(name), { ...spec, expected_revision: expectedRevision });
+  return describe(name, await change("PUT", pathOf(name), { ...spec, expected_revision: expectedRevision }));
+}
+
+/**
+ * Lets the cluster deploy an earlier version again, and returns the outcome as a sentence.
+ * @param {string} name
+ * @param {number} version
+ * @param {number} expectedRevision the cluster refuses if the function has changed since
+ */
+export async function rollBackTo(name, version, expectedRevision) {
+  const query = `version=${version}&expected_revision=${expectedRevision}`;
+  return describe(name, await change("POST", `${pathOf(name)}/rollback?${query}`));
+}
+
+/** @param {string} name @param {DeployOutcome} outcome */
+function describe(name, outcome) {
   const late = outcome.not_ready.map(({ node, why }) => ` Node ${node} cannot run it yet: ${why}.`).join("");
   return `${shortName(name)} is ${outcome.changed ? "now" : "unchanged"} at version ${outcome.version}.${late}`;
 }

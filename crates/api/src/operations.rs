@@ -54,7 +54,7 @@ pub(crate) use self::{
     code_access::UploadReceipts,
     commands::{COMMAND_TIMEOUT, CommandSlots, KEEP_ALIVE_INTERVAL},
     databases::MigrationNames,
-    deploy::{STEP_BUFFER, Step},
+    deploy::{FunctionRollback, STEP_BUFFER, Step},
     images::ArchivedImages,
     owners::NamespaceClaim,
     routes::{RouteRequest, SetRouteOutcome},

@@ -7,7 +7,7 @@ import { h } from "../dom.js";
 import { bytes, fullName, parseName, shortName, time } from "../format.js";
 import { numbersOfFunction } from "../live.js";
 import { engineAdvice, usageCard } from "../usage.js";
-import { deployVersion, specOf } from "../versions.js";
+import { rollBackTo } from "../versions.js";
 import { badge, buttonLink, card, facts, field, heading, hint, loaded, table, textInput } from "../widgets.js";
 import { appCard, origin, readApp } from "./apps.js";
 import { channelCard } from "./overview.js";
@@ -75,15 +75,10 @@ function versions(described, app) {
   const firstRelease = (/** @type {Version} */ { version, created_ms }) =>
     app?.releases.findLast((it) => it.functions[described.name] === version && it.created_ms - created_ms < 1000);
   const rollBack = (/** @type {Version} */ old) =>
-    action(
-      "Roll back",
-      `to version ${old.version}`,
-      () => deployVersion(name, specOf(old), described.changed_revision),
-      {
-        title: `Roll ${shortName(name)} back to version ${old.version}?`,
-        text: "A new version gets its code and settings, and takes the calls that name no version.",
-      },
-    );
+    action("Roll back", `to version ${old.version}`, () => rollBackTo(name, old.version, described.changed_revision), {
+      title: `Roll ${shortName(name)} back to version ${old.version}?`,
+      text: "A new version gets its code and settings, and takes the calls that name no version.",
+    });
   return table(
     described.versions.toReversed(),
     [

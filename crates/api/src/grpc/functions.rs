@@ -7,16 +7,16 @@ use onrush_catalog::{ByteStream, LogQuery};
 use onrush_proto::v1::{
     DeployEvent, DeployRequest, DeployStep, DescribePlatformRequest, DescribeRequest, FindMissingReply,
     FindMissingRequest, Function, ListReply, ListRequest, LogLine, LogsRequest, Platform, PublishReply, PublishRequest,
-    RemoveReply, RemoveRequest, UnpublishReply, UnpublishRequest, UploadReply, UploadRequest, deploy_event::Event,
-    functions_server::Functions, upload_request::Part,
+    RemoveReply, RemoveRequest, RollbackFunctionRequest, UnpublishReply, UnpublishRequest, UploadReply, UploadRequest,
+    deploy_event::Event, functions_server::Functions, upload_request::Part,
 };
-use onrush_types::{ReleaseNumber, Revision};
+use onrush_types::{ReleaseNumber, Revision, VersionNumber};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{GrpcService, paging::PageRequest, progress::stream_progress};
 use crate::{
     ApiError, convert,
-    operations::{self, AnnouncedArtifact, DEFAULT_TAIL, Step},
+    operations::{self, AnnouncedArtifact, DEFAULT_TAIL, FunctionRollback, Step},
     parse, spec_message,
 };
 
@@ -70,6 +70,24 @@ impl Functions for GrpcService {
         let request = deploy_request(request.into_inner())?;
         Ok(Response::new(stream_progress(&self.0, step_event, |api, progress| async move {
             Ok(event(Event::Done(convert::deploy_done(&api.deploy(request, progress).await?))))
+        })))
+    }
+
+    type RollbackStream = ReplyStream<DeployEvent>;
+
+    async fn rollback(
+        &self,
+        request: Request<RollbackFunctionRequest>,
+    ) -> Result<Response<Self::RollbackStream>, Status> {
+        let RollbackFunctionRequest { namespace, name, version, expected_revision, request_id } = request.into_inner();
+        let rollback = FunctionRollback {
+            name: parse::function_name(&namespace, &name)?,
+            version: (version > 0).then_some(VersionNumber(version)),
+            expected: expected_revision.map(Revision),
+            request: parse::request_id(&request_id)?,
+        };
+        Ok(Response::new(stream_progress(&self.0, step_event, |api, progress| async move {
+            Ok(event(Event::Done(convert::deploy_done(&api.roll_back_function(rollback, progress).await?))))
         })))
     }
 

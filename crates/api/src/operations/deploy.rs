@@ -13,6 +13,7 @@ mod engine_change; // a live script keeps its engine unless another is named
 pub(super) mod file_rules; // which programs get a read-only package
 mod parts; // the parts of large code and of large sites
 mod progress; // the steps that users see
+mod rollback; // an earlier version is deployed again
 mod trial; // code is tried before its commit
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -22,7 +23,6 @@ use onrush_runtime::Runtime;
 use onrush_types::{Code, FunctionName, FunctionSpec, IsolationLayer, RequestId, Revision, RuntimeKind};
 
 use self::before_release::PendingCommands;
-pub(crate) use self::progress::{STEP_BUFFER, Step};
 pub use self::{
     before_release::BEFORE_RELEASE_STEP,
     engine_change::refuse_engine_change,
@@ -32,6 +32,10 @@ pub use self::{
 pub(super) use self::{
     before_release::needs_before_release, engine_change::check_default_engine, file_rules::apply_file_rules,
     parts::reuse_parts,
+};
+pub(crate) use self::{
+    progress::{STEP_BUFFER, Step},
+    rollback::FunctionRollback,
 };
 use super::{Change, apps::check_rollback};
 use crate::{
@@ -78,13 +82,24 @@ pub struct NotReady {
 
 impl Api {
     /// Deploys a new version of a function.
-    pub async fn deploy(self: &Arc<Self>, mut deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
+    pub async fn deploy(self: &Arc<Self>, deploy: DeployRequest, progress: Progress) -> Result<Deployed, ApiError> {
         let FunctionName { namespace, name } = &deploy.name;
         audit::about(AuditedChange::new("deploy", format_args!("{namespace}/{name}"), Some(deploy.request)));
         self.allow(Some(namespace), Operation::ChangeFunction)?;
-        let mut change = Change::of_command(deploy.request, &deploy.to_command());
+        let change = Change::of_command(deploy.request, &deploy.to_command());
         // Without a quorum the commit would fail. This read fails before anything is compiled and copied.
         let catalog = self.catalog_for(&change).await?;
+        self.deploy_from(catalog, change, deploy, progress).await
+    }
+
+    /// Deploys for a caller who may do so. `catalog` is from the start of the request.
+    async fn deploy_from(
+        self: &Arc<Self>,
+        catalog: Arc<Catalog>,
+        mut change: Change,
+        mut deploy: DeployRequest,
+        progress: Progress,
+    ) -> Result<Deployed, ApiError> {
         if change.find_outcome(&catalog)?.is_none() {
             change.seen.push(catalog.see_function(&deploy.name));
             self.admit_code(vec![(deploy.name.clone(), &mut deploy.spec)]).await?;
@@ -98,7 +113,6 @@ impl Api {
         deployed.map_err(|error| self.mark_outdated_function(error, &name, expected))
     }
 
-    /// `catalog` is from the start of the request.
     async fn run_deploy(
         &self,
         catalog: &Catalog,
@@ -133,7 +147,7 @@ impl Api {
         check_spec(deploy)?;
         self.preview_commit(deploy)?;
         let known = catalog.functions.get(&deploy.name);
-        // A rollback sends a retained spec, with the revision at which it has read that.
+        // A rollback has a retained spec, and the revision at which that was read.
         if let Some(function) = known.filter(|_| deploy.expected.is_some()) {
             check_rollback(catalog, &deploy.name, &function.latest.spec, &deploy.spec)?;
         }

@@ -13,7 +13,7 @@ use futures::StreamExt as _;
 use http::{StatusCode, header};
 use http_body_util::BodyExt as _;
 use onrush_store_api::verify_body;
-use onrush_types::ArtifactRef;
+use onrush_types::{ArtifactRef, Revision, VersionNumber};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -21,13 +21,13 @@ use super::{
     calls::request_body,
     endpoint::endpoints,
     input::{DeployDocument, LogQuery, PathParams, QueryParams, ReadQuery, RemoveQuery},
-    openapi::schemas::Errors,
+    openapi::schemas::{Errors, request_id},
     output::JsonResult,
     paging::PageQuery,
 };
 use crate::{
     Api, ApiError, convert,
-    operations::{AnnouncedArtifact, DEFAULT_TAIL, Progress},
+    operations::{AnnouncedArtifact, DEFAULT_TAIL, FunctionRollback, Progress},
     parse,
     views::{DeployedView, FunctionView, LogView},
 };
@@ -37,6 +37,7 @@ endpoints! {
     list_functions => ReadFunctions,
     describe_function => ReadFunctions,
     deploy_function => ChangeFunction,
+    roll_back_function => ChangeFunction,
     remove_function => ChangeFunction,
     read_logs => ReadLogs,
     download_artifact => TransferCode,
@@ -68,6 +69,18 @@ struct ArtifactList {
 struct PlatformQuery {
     /// A managed runtime, such as `python3.12`.
     runtime: String,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+struct RollbackQuery {
+    /// The version to restore. Default: the one before the newest.
+    version: Option<u64>,
+    /// Refuses unless the function was last changed by this revision.
+    expected_revision: Option<u64>,
+    #[param(schema_with = request_id)]
+    request_id: String,
 }
 
 /// What code must be built for.
@@ -152,6 +165,26 @@ async fn deploy_function(
     let document: DeployDocument = api.read_document(request).await?;
     let deployed = api.deploy(document.into_request(&namespace, &name)?, Progress::default()).await?;
     Ok(Json(convert::deploy_done(&deployed).into()))
+}
+
+/// Deploys the code and settings of an earlier version again, as a new version.
+#[utoipa::path(
+    post, path = "/v1/namespaces/{namespace}/functions/{name}/rollback",
+    params(RollbackQuery),
+    responses((status = 200, body = DeployedView), Errors<400, 404, 409, 500, 502, 503, 504>),
+)]
+async fn roll_back_function(
+    State(api): State<Arc<Api>>,
+    PathParams((namespace, name)): PathParams<(String, String)>,
+    QueryParams(query): QueryParams<RollbackQuery>,
+) -> JsonResult<DeployedView> {
+    let rollback = FunctionRollback {
+        name: parse::function_name(&namespace, &name)?,
+        version: query.version.map(VersionNumber),
+        expected: query.expected_revision.map(Revision),
+        request: parse::request_id(&query.request_id)?,
+    };
+    Ok(Json(convert::deploy_done(&api.roll_back_function(rollback, Progress::default()).await?).into()))
 }
 
 /// Removes a function with all its versions.

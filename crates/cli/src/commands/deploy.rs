@@ -27,7 +27,7 @@ use onrush_project::{
     artifact::bundle_options,
     manifest::{AssetFolder, Manifest, is_wrangler_file},
 };
-use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest};
+use onrush_proto::v1::{self, DeployRequest, DeployStep, DescribeRequest, RollbackFunctionRequest};
 use onrush_types::{CallDestination, Code, FunctionName, Label, RequestId, RuntimeKind, RuntimeName};
 use serde::Serialize;
 
@@ -219,7 +219,7 @@ async fn deploy_functions(
         warn_of_ineffective_settings(function);
         let progress = ProgressReporter::new(context.format);
         function.upload(client, &progress, &mut Vec::new()).await?;
-        let deployed = deploy(client, &function.name, function.to_wire(), None, &progress).await?;
+        let deployed = deploy(client, &function.name, function.to_wire(), &progress).await?;
         drop(progress);
         if context.format == OutputFormat::Table {
             report(client, &function.name, &deployed).await?;
@@ -265,21 +265,20 @@ pub(super) async fn roll_back(context: &CommandContext, name: &FunctionName) -> 
     let client = context.connect().await?;
     let request = DescribeRequest { namespace: name.namespace.to_string(), name: name.name.to_string(), fresh: true };
     let function = client.functions().describe(request).await?.into_inner();
-    let newest = function.latest.as_ref().map_or(0, |latest| latest.version);
-    let earlier = function.versions.into_iter().filter(|version| version.version < newest);
-    let previous = earlier.max_by_key(|version| version.version);
-    let Some((number, spec)) = previous.and_then(|previous| Some((previous.version, previous.spec?))) else {
-        let why = format!("{name} has only version {newest}, so there is no previous one");
-        return Err(CliError::new(Code::Conflict, why));
+    let mut numbers: Vec<_> = function.versions.iter().map(|version| version.version).collect();
+    numbers.sort_unstable();
+    // Without a previous version, the cluster refuses.
+    let number = numbers.into_iter().nth_back(1).unwrap_or_default();
+    let request = RollbackFunctionRequest {
+        namespace: name.namespace.to_string(),
+        name: name.name.to_string(),
+        version: number,
+        expected_revision: Some(function.changed_revision),
+        request_id: RequestId::new().to_string(),
     };
-    let databases = function.latest.iter().filter_map(|latest| latest.spec.as_ref()).flat_map(|spec| &spec.databases);
-    for database in databases {
-        let why = format!("a rollback does not undo migrations: database {database} keeps its tables and rows");
-        output::print_note(format_args!("warning: {why}"));
-    }
     let progress = ProgressReporter::new(context.format);
-    // The revision makes the cluster refuse the request if the function was deployed again in the meantime.
-    let deployed = deploy(&client, name, spec, Some(function.changed_revision), &progress).await?;
+    let on_step = |step: DeployStep| show_step(&progress, name, &step.step, &step.detail);
+    let deployed: DeployedView = client.roll_back(request, on_step).await?.into();
     drop(progress);
     if context.format == OutputFormat::Json {
         return output::print_json(&deployed);
@@ -293,14 +292,13 @@ async fn deploy(
     client: &ApiClient,
     name: &FunctionName,
     spec: v1::FunctionSpec,
-    expected_revision: Option<u64>,
     progress: &ProgressReporter,
 ) -> Result<DeployedView, CliError> {
     let request = DeployRequest {
         namespace: name.namespace.to_string(),
         name: name.name.to_string(),
         spec: Some(spec),
-        expected_revision,
+        expected_revision: None,
         request_id: RequestId::new().to_string(),
     };
     let on_step = |step: DeployStep| show_step(progress, name, &step.step, &step.detail);

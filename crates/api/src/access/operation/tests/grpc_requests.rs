@@ -27,6 +27,7 @@ fn operation(method: &str) -> Operation {
         }
         "Functions/Logs" => Operation::ReadLogs,
         "Functions/Deploy"
+        | "Functions/Rollback"
         | "Functions/Publish"
         | "Functions/Unpublish"
         | "Functions/Remove"
