@@ -337,7 +337,11 @@ impl CallLogEntry {
     /// Whether the response has a body that the server sends.
     fn has_response_body(&self) -> bool {
         let has_no_body = matches!(self.status, Some(StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED));
-        !has_no_body && self.method != Method::HEAD
+        !has_no_body && !self.is_head()
+    }
+
+    pub(crate) fn is_head(&self) -> bool {
+        self.method == Method::HEAD
     }
 }
 

@@ -177,6 +177,9 @@ pub(crate) fn track_response(
     let status = response.status();
     in_flight.set_status(status);
     if let Some(log) = &mut log {
+        if log.is_head() {
+            remove_body(&mut response);
+        }
         log.finish_head(status, response.headers_mut());
         if matches!(response.body().content, ReplyContent::Stream { .. }) {
             let length = response.headers().get(CONTENT_LENGTH);
@@ -187,6 +190,14 @@ pub(crate) fn track_response(
     body._in_flight = Some(in_flight);
     body.log = log;
     response
+}
+
+/// hyper does this only for HTTP/1. Over HTTP/2, a body in reply to `HEAD` is a protocol error.
+fn remove_body(response: &mut Response<ReplyBody>) {
+    let body = std::mem::replace(response.body_mut(), ReplyBody::complete(Bytes::new()));
+    if let Some(length) = body.size_hint().exact().filter(|length| *length > 0) {
+        response.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
+    }
 }
 
 impl Drop for ReplyBody {

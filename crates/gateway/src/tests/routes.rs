@@ -67,6 +67,17 @@ async fn cookies_of_http2_clients_arrive_as_one_field() {
 }
 
 #[tokio::test]
+async fn a_refused_head_has_a_length_and_no_body_in_each_protocol() {
+    let gateway = start_gateway(Config::default(), echo).await;
+    for is_http2 in [false, true] {
+        let request = gateway.request("HEAD", "/function/missing").body(Either::Left(Full::default())).unwrap();
+        let (head, body) = new_client(is_http2).request(request).await.unwrap().into_parts();
+        assert!(head.status == 404 && head.headers["content-length"] != "0", "{head:?}");
+        assert_eq!(http_body_util::BodyExt::collect(body).await.unwrap().to_bytes(), "");
+    }
+}
+
+#[tokio::test]
 async fn a_missing_function_is_404_with_advice_and_an_invalid_name_is_400() {
     let gateway = start_gateway(Config::default(), echo).await;
     for (path, status, code, advice) in [
