@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use onrush_catalog::{ArtifactError, ByteStream, Function, InventoryRequest};
+use onrush_catalog::{ArtifactError, ByteStream, Function};
 use onrush_runtime::PythonPlatform;
 use onrush_types::{ArtifactRef, ClusterVersion, Code, Digest, ManagedRuntime};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
@@ -83,21 +83,13 @@ impl Api {
         let catalog = self.catalog(false).await?;
         let functions = catalog.functions.values();
         let permitted = functions.filter(|function| self.may(Some(&function.name.namespace), Operation::TransferCode));
-        let versions: Vec<_> = permitted.flat_map(|function| function.versions.values()).collect();
-        let mut used = HashSet::<ArtifactRef>::new();
-        let mut asset_parts = HashSet::<ArtifactRef>::new();
-        for version in versions {
-            used.extend(version.spec.artifacts_without_asset_parts());
-            asset_parts.extend(version.spec.asset_parts.iter().copied());
-        }
-        let asset_parts: Vec<_> = artifacts.iter().copied().filter(|part| asset_parts.contains(part)).collect();
-        used.extend(asset_parts.iter().copied());
-        let stored_parts = self.list_stored(asset_parts).await?;
+        let versions = permitted.flat_map(|function| function.versions.values());
+        let used: HashSet<_> = versions.flat_map(|version| version.spec.artifacts()).collect();
         let sees_all = self.may(None, Operation::TransferCode);
 
         let mut missing = Vec::new();
-        for artifact in artifacts.into_iter().filter(|artifact| !stored_parts.contains(artifact)).collect::<Vec<_>>() {
-            // A deploy needs a copy on this node anyway. If no peer has one, the upload repairs that.
+        for artifact in artifacts {
+            // A deploy needs a copy on this node anyway. If no node has an intact one, the upload repairs that.
             let is_present = if used.contains(&artifact) {
                 self.parts.artifacts.open(artifact).await.is_ok()
             } else {
@@ -106,17 +98,6 @@ impl Api {
             missing.extend((!is_present).then_some(artifact));
         }
         Ok(missing)
-    }
-
-    /// The blobs of which this node has a file. It is not hashed: the parts of a site are verified as they are served.
-    async fn list_stored(&self, blobs: Vec<ArtifactRef>) -> Result<HashSet<ArtifactRef>, ApiError> {
-        let request = InventoryRequest { blobs: blobs.clone(), pull_missing: false };
-        let inventory = self.parts.artifacts.inventory(request).await?;
-        Ok(blobs
-            .into_iter()
-            .zip(inventory.is_stored)
-            .filter_map(|(blob, is_stored)| is_stored.then_some(blob))
-            .collect())
     }
 
     /// What a client must know to build code for this node. `runtime` may be empty.
