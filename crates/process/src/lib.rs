@@ -14,6 +14,7 @@ mod egress; // connections of isolated programs to other hosts
 mod entry_point; // what the processes of a version execute
 mod event_queue;
 mod extensions; // programs beside the function's own
+mod freeze_guard; // kills the command of a frozen node
 mod frozen_eviction; // when frozen processes end
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing

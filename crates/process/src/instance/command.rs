@@ -11,6 +11,7 @@ use tokio_util::sync::DropGuard;
 use super::{ProcessGroup, ProcessTemplate, command_pipes::CommandPipes};
 use crate::{
     confine::{CommandStreams, ProgramHandle, RunningProgram, find_shell_exit_code, to_exit_code},
+    freeze_guard::guard_group,
     local_api::LocalApi,
     memory_watch,
     metrics::{self, RunningProcess},
@@ -32,6 +33,7 @@ struct CommandProcess {
     program: Arc<ProgramHandle>,
     session: Arc<RuntimeApiSession>,
     _tracked: Option<TrackedGroup>,
+    _freeze_guard: Option<DropGuard>,
     _local_api: Option<DropGuard>,
     _egress: DropGuard,
     _running: RunningProcess,
@@ -119,6 +121,8 @@ impl CommandProcess {
         let group = ProcessGroup::of(&child);
         Ok(Ok(Self {
             _tracked: group.id.map(|id| template.reaper.track(id)),
+            // As for the reaper, a machine without a shell still runs commands.
+            _freeze_guard: group.id.and_then(|id| guard_group(id).ok()),
             child,
             group,
             program,
