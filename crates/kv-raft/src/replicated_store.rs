@@ -8,7 +8,7 @@ use onrush_kv::{
     StoreError, StoreUsage, Write, Written,
 };
 use onrush_proto::stores::{StoreOperation, StoreReply};
-use onrush_types::{Code, Feature, Label, RequestId, StoreName};
+use onrush_types::{ACME_NAMESPACE, Code, Feature, Label, RequestId, StoreName};
 
 use crate::{
     GroupHost, StoreGroup,
@@ -16,6 +16,9 @@ use crate::{
     metrics,
     shared_additions::{Propose, SharedAdditions},
 };
+
+/// Space for the platform's own keys: enough for thousands of leases.
+const PLATFORM_BYTES: u64 = 4 << 20;
 
 /// The stores of one group.
 pub struct ReplicatedStore {
@@ -73,7 +76,7 @@ impl Propose for GroupClient {
             stamp: None,
             store: store.clone(),
             writes,
-            quota: self.quota,
+            quota: quota_for(&store.namespace, self.quota),
             disk_bytes: 0,
         };
         match self.host.execute_anywhere(self.group.id(), StoreOperation::Write(proposal), Consistency::Fresh).await? {
@@ -130,6 +133,11 @@ impl KeyValueStore for ReplicatedStore {
             StoreReply::Entries(..) | StoreReply::Outcome(_) => Err(unexpected_reply()),
         }
     }
+}
+
+/// No client can use the platform's namespace. It has only small keys that expire, which must fit into a full group.
+fn quota_for(namespace: &Label, configured: Quota) -> Quota {
+    if namespace.as_str() == ACME_NAMESPACE { Quota::fixed(PLATFORM_BYTES, u64::MAX, 0) } else { configured }
 }
 
 const fn quota_settings(group: StoreGroup) -> &'static str {

@@ -161,3 +161,17 @@ async fn shared_parts_outlast_damage_a_drain_a_restore_and_the_removal_of_their_
     assert_eq!(read_site(&restored, 0).await, "200 changed");
     assert_eq!(call_script(&restored, 0, "site").await, "two");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_deploy_after_damage_to_the_only_copies_mends_them() {
+    let cluster = Cluster::start(EXE, 1).await;
+    let folder = write_site(&cluster);
+    up_with_cache(&cluster, "laptop").await;
+    for path in find_artifacts(&cluster, 0, &["page 25"]) {
+        let damaged: Vec<_> = fs::read(&path).unwrap().iter().map(|byte| !byte).collect();
+        fs::write(path, damaged).unwrap();
+    }
+    fs::write(folder.join("333.txt"), "changed").unwrap();
+    up_with_cache(&cluster, "laptop").await;
+    assert_eq!(read_site(&cluster, 0).await, "200 changed");
+}
