@@ -15,6 +15,9 @@ const FULL_AT_DIVISOR: u64 = 4;
 /// are this many times the limit, so that the catalog still fits into the largest snapshot.
 const MAX_UNMEASURED_FACTOR: u64 = 2;
 
+/// About what the digest and the size of a part take in a release.
+const PART_BYTES: usize = 40;
+
 impl Consensus {
     /// Refuses a proposal that is too large for one entry of the log.
     pub(crate) fn check_proposal_size(&self, proposal: &Proposal) -> Result<(), CodedError> {
@@ -24,11 +27,9 @@ impl Consensus {
             return Ok(());
         }
         let mut why = format!("this change has {size} bytes; the catalog takes at most {largest}");
-        if matches!(proposal.command.inner(), Command::ApplyRelease(_)) {
-            why.push_str(
-                ". Settings in [defaults] count once per function: move large variables into a file of the package, \
-                 or split the application",
-            );
+        if let Command::ApplyRelease(plan) = proposal.command.inner() {
+            let parts = plan.content.functions.values().map(|spec| spec.code_parts.len() + spec.asset_parts.len());
+            why = format!("{why}. {}", advise_on_release(size, parts.sum()));
         }
         Err(CodedError { code: Code::TooLarge, why })
     }
@@ -52,6 +53,16 @@ impl Consensus {
         }
         check_space(snapshot, limit)
     }
+}
+
+/// What to do about a release of this size, whose sites and code have so many parts.
+fn advise_on_release(size: usize, parts: usize) -> String {
+    if 2 * parts * PART_BYTES >= size {
+        return format!("Most of it lists the {parts} parts of its sites and code: split the application");
+    }
+    "Settings in [defaults] count once per function: move large variables into a file of the package, or split the \
+     application"
+        .to_owned()
 }
 
 fn check_space(snapshot: SnapshotSize, limit: u64) -> Result<(), CodedError> {
@@ -87,5 +98,11 @@ mod tests {
         assert_eq!(code(0, 200), Err(Code::Unavailable));
         assert_eq!(code(100, 0), Err(Code::TooLarge));
         assert_eq!(code(100, 200), Err(Code::TooLarge));
+    }
+
+    #[test]
+    fn the_advice_for_a_large_release_names_what_fills_it() {
+        assert!(advise_on_release(300_000, 6_000).contains("the 6000 parts"));
+        assert!(advise_on_release(300_000, 100).contains("[defaults]"));
     }
 }
