@@ -108,3 +108,19 @@ fn split_steps(mut list: &str) -> Vec<&str> {
     steps.push(list);
     steps
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_ends_and_no_break_spaces_do_not_change_the_commands() {
+        let directory = tempfile::tempdir().unwrap();
+        for end in ["\n", "\r\n", "\r"] {
+            std::fs::write(directory.path().join("Procfile"), format!("web: serve\u{a0}app{end}release: migrate{end}"))
+                .unwrap();
+            let procfile = Procfile::read(directory.path()).unwrap();
+            assert_eq!((procfile.web.as_str(), procfile.release.as_deref()), ("serve app", Some("migrate")));
+        }
+    }
+}

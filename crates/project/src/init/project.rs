@@ -117,7 +117,11 @@ pub(super) fn read_text(path: &Path) -> String {
     let mut bytes = Vec::new();
     let file = path.is_file().then(|| fs::File::open(path).ok()).flatten();
     match file.map(|file| file.take(MAX_READ_BYTES).read_to_end(&mut bytes)) {
-        Some(Ok(_)) => onrush_types::decode_text(bytes).unwrap_or_default(),
+        // A shell would take a no-break space, which comes from copying a web page, for part of a word.
+        Some(Ok(_)) => {
+            let text = onrush_types::decode_text(bytes).unwrap_or_default();
+            text.replace("\r\n", "\n").replace('\r', "\n").replace('\u{a0}', " ")
+        }
         Some(Err(_)) | None => String::new(),
     }
 }
