@@ -79,12 +79,13 @@ fn find_missing_module(directory: &Path, command: &str) -> Option<String> {
 }
 
 /// Gives the build of a function in Python its dependencies, which last as long as the result, and its variables.
+/// The inner error says why it gets no dependencies.
 fn add_python_environment(
     shell: &mut Command,
     manifest: &Manifest,
     name: &Label,
     function: &ManifestFunction,
-) -> Result<Option<BuildEnvironment>, CliError> {
+) -> Result<Option<Result<BuildEnvironment, String>>, CliError> {
     let source = manifest.directory.join(&function.source);
     let runtime = function.runtime().managed().filter(|runtime| runtime.language == Language::Python);
     let Some(runtime) = runtime.filter(|_| source.is_dir()) else { return Ok(None) };
@@ -94,12 +95,12 @@ fn add_python_environment(
     match BuildEnvironment::prepare(&source, runtime.version, &output::print_note) {
         Ok(environment) => {
             shell.env("PATH", environment.search_path()?);
-            Ok(Some(environment))
+            Ok(Some(Ok(environment)))
         }
         // The build may not need them, or may write the list of dependencies itself.
         Err(error) => {
             output::print_note(format_args!("warning: {name}: the build runs without the dependencies: {error}"));
-            Ok(None)
+            Ok(Some(Err(error.to_string())))
         }
     }
 }
@@ -158,7 +159,8 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
     let modules = check_modules(manifest, name, function, command);
     if !status.success() {
         let hint = match python {
-            Some(_) => Some(PYTHON_HINT.to_owned()),
+            Some(Ok(_)) => Some(PYTHON_HINT.to_owned()),
+            Some(Err(why)) => Some(format!("it ran without the dependencies: {why}")),
             None => explain_failure(&manifest.directory, command, status.code()),
         };
         let hint = hint.or_else(|| modules.err());
