@@ -67,7 +67,7 @@ impl ServerUrl {
         let urls = split_by_host(text.trim()).ok_or(EXPECTED)?;
         let url = urls.first().ok_or(EXPECTED)?;
         let is_postgres = matches!(url.scheme(), "postgres" | "postgresql");
-        if !is_postgres || url.username().is_empty() || url.fragment().is_some() {
+        if !is_postgres || url.fragment().is_some() {
             return Err(EXPECTED.to_owned());
         }
 
@@ -76,7 +76,7 @@ impl ServerUrl {
             hosts: urls.iter().map(read_host).collect::<Option<_>>().ok_or(EXPECTED)?,
             user: decode(url.username())?,
             password: decode(url.password().unwrap_or_default())?,
-            database: decode(database.unwrap_or(url.username()))?,
+            database: decode(database.unwrap_or_default())?,
             tls: None,
             channel_binding: BindingMode::Disabled,
             conditions: &[None],
@@ -87,11 +87,22 @@ impl ServerUrl {
         };
         let pairs = url.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
         for (pair, (name, value)) in pairs.zip(url.query_pairs()) {
-            if name == "options" {
-                server.options = Some(decode_options(pair.split_once('=').unwrap_or_default().1));
-            } else if !has_no_effect(&name, &value) {
-                server.set_parameter(&name, &value)?;
+            // libpq keeps a `+`.
+            let encoded = pair.split_once('=').unwrap_or_default().1;
+            match &*name {
+                "options" => server.options = Some(decode_options(encoded)),
+                "user" => server.user = decode(encoded)?,
+                "password" => server.password = decode(encoded)?,
+                "dbname" => server.database = decode(encoded)?,
+                name if has_no_effect(name, &value) => {}
+                name => server.set_parameter(name, &value)?,
             }
+        }
+        if server.user.is_empty() {
+            return Err(EXPECTED.to_owned());
+        }
+        if server.database.is_empty() {
+            server.database.clone_from(&server.user);
         }
         if url.query_pairs().any(|(name, _)| name == "sslrootcert") {
             server.tls = Some(TlsMode::Required);
@@ -109,9 +120,9 @@ impl ServerUrl {
         let expected = |values: &str| Err(format!("invalid {name}: expected {values}"));
         match (name, value) {
             ("sslmode", "disable") => self.tls = Some(TlsMode::Disabled),
-            ("sslmode", "prefer") => self.tls = Some(TlsMode::IfOffered),
+            ("sslmode", "prefer" | "allow") => self.tls = Some(TlsMode::IfOffered),
             ("sslmode", "require" | "verify-ca" | "verify-full") => self.tls = Some(TlsMode::Required),
-            ("sslmode", _) => return expected("verify-full, verify-ca, require, prefer or disable"),
+            ("sslmode", _) => return expected("verify-full, verify-ca, require, prefer, allow or disable"),
             ("sslrootcert", "system") => {}
             ("sslrootcert", _) => return expected("system; add other authorities to [tune.wasm.egress] authorities"),
             ("channel_binding", "disable") => self.channel_binding = BindingMode::Disabled,
@@ -132,14 +143,16 @@ impl ServerUrl {
             },
             ("connect_timeout", _) => match value.parse() {
                 Ok(seconds @ 1..=MAX_CONNECT_SECONDS) => self.connect_timeout = Duration::from_secs(seconds),
-                _ => return expected(&format!("1 to {MAX_CONNECT_SECONDS} seconds")),
+                // libpq then sets no limit.
+                Ok(0) => self.connect_timeout = Duration::from_secs(MAX_CONNECT_SECONDS),
+                _ => return expected(&format!("0 to {MAX_CONNECT_SECONDS} seconds")),
             },
             ("application_name", _) => value.clone_into(&mut self.application_name),
             ("schema", "") => return expected("the name of a schema"),
             ("schema", _) => self.schema = Some(value.to_owned()),
             _ => {
                 let known = "sslmode, sslrootcert, channel_binding, hostaddr, target_session_attrs, connect_timeout, \
-                             application_name, options and schema";
+                             application_name, options, schema, user, password and dbname";
                 // The rest of a password with an unencoded question mark.
                 let name = if name.contains('@') { "after the question mark" } else { name };
                 return Err(format!("the parameter {name} is not supported: remove it; a URL may have {known}"));
@@ -226,6 +239,14 @@ mod tests {
     }
 
     #[test]
+    fn parameters_may_replace_the_parts_as_for_libpq() {
+        let url = ServerUrl::parse("postgres://h?user=a%40b&password=p+q&connect_timeout=0&sslmode=allow").unwrap();
+        assert_eq!((url.connect_timeout.as_secs(), url.tls), (MAX_CONNECT_SECONDS, Some(TlsMode::IfOffered)));
+        assert_eq!([url.user, url.password, url.database], ["a@b", "p+q", "a@b"]);
+        assert_eq!(ServerUrl::parse("postgres://u@h/a?dbname=b").unwrap().database, "b");
+    }
+
+    #[test]
     fn each_host_has_its_own_port_and_its_own_default_for_tls() {
         let url = ServerUrl::parse("postgres://u:a,b@localhost:1,[fd00::1],db.example:3/a").unwrap();
         let hosts: Vec<_> = url.hosts.iter().map(|host| (host.name.as_str(), host.port, url.tls_mode(host))).collect();
@@ -282,10 +303,10 @@ mod tests {
             "postgres://u:secret@h/a?target_session_attrs=master",
             "postgres://u:secret@%2Frun%2Fpostgresql/a",
             "postgres://u@x:1?secret@h/a",
-            "postgres://u:secret@h/a?sslmode=allow",
+            "postgres://u:secret@h/a?sslmode=always",
             "postgres://u:secret@h/a?sslrootcert=/ca.pem",
-            "postgres://u:secret@h/a?connect_timeout=0",
-            "postgres://u@h/a?password=secret",
+            "postgres://u:secret@h/a?connect_timeout=61",
+            "postgres://h/a?password=secret",
         ] {
             assert!(!ServerUrl::parse(url).err().unwrap().contains("secret"), "{url}");
         }
