@@ -7,8 +7,8 @@ mod foreign; // the files of other tools (pure)
 mod history; // the tables of records
 mod plan; // which files are applied (pure)
 mod script; // how a file runs (pure)
-mod search_path; // the schema that a file leaves to the next (pure)
 mod sections; // up and down within a file (pure)
+mod session_settings; // what a file leaves to the next (pure)
 mod statements; // splits a script (pure)
 mod tool; // the order of each tool (pure)
 

@@ -256,6 +256,6 @@ async fn a_command_needs_deploy_and_ends_with_its_token_also_without_a_sandbox()
 async fn a_command_runs_although_the_stores_are_full() {
     let Some(cluster) = start(1, "[tune.stores]\ntotal-bytes = \"1B\"").await else { return };
     deploy_server(&cluster, &[]).await.success();
-    assert!(cluster.onrush(0, &["kv", "set", "notes", "a", "b"]).await.stderr.contains("are full"));
+    assert!(cluster.onrush(0, &["kv", "set", "a", "b", "--store", "notes"]).await.stderr.contains("are full"));
     assert_eq!(run(&cluster, 0, "echo ran").await.success().trim(), "ran");
 }

@@ -11,8 +11,8 @@ use sha2::{Digest as _, Sha256};
 use super::{
     folder::{FolderEntry, read_folder},
     script::MigrationScript,
-    search_path::SearchPathUse,
     sections::{Refusal, UpScript},
+    session_settings::{SESSION_SETTINGS, SessionSetting, SettingUse},
     statements::split_script,
     tool::{Tool, number_prefix, sort_key},
 };
@@ -150,7 +150,7 @@ impl Migrations {
                 }
             }
         }
-        refusals.extend(find_inherited_paths(&pending));
+        refusals.extend(find_inherited_settings(&pending));
         if !refusals.is_empty() {
             let more = refusals.len().checked_sub(MAX_NAMED).filter(|more| *more > 0);
             refusals.truncate(MAX_NAMED);
@@ -232,20 +232,22 @@ impl Migration {
     }
 }
 
-/// A refusal for each file that its tool would run with the `search_path` of an earlier file of the same run.
-fn find_inherited_paths(pending: &[PendingMigration<'_>]) -> Vec<String> {
+/// A refusal for each file that its tool would run with a setting of an earlier file of the same run.
+fn find_inherited_settings(pending: &[PendingMigration<'_>]) -> Vec<String> {
     let mut refusals = Vec::new();
-    let mut changed_by = None;
-    for PendingMigration { migration, up, .. } in pending {
-        match (SearchPathUse::of(&up.sql), changed_by) {
-            (SearchPathUse::Changes, _) => changed_by = Some(&migration.name),
-            (SearchPathUse::Restores, _) => changed_by = None,
-            (SearchPathUse::Inherits, Some(earlier)) => refusals.push(format!(
-                "migration {}: the search_path that {earlier} sets does not reach this file; set it here too, or start \
-                 with `reset search_path`",
-                migration.name
-            )),
-            (SearchPathUse::Inherits | SearchPathUse::Local, _) => {}
+    for setting @ SessionSetting { name, .. } in &SESSION_SETTINGS {
+        let mut changed_by = None;
+        for PendingMigration { migration, up, .. } in pending {
+            match (setting.find_use(&up.sql), changed_by) {
+                (SettingUse::Changes, _) => changed_by = Some(&migration.name),
+                (SettingUse::Restores, _) => changed_by = None,
+                (SettingUse::Inherits, Some(earlier)) => refusals.push(format!(
+                    "migration {}: the {name} that {earlier} sets does not reach this file; set it here too, or start \
+                     with `reset {name}`",
+                    migration.name
+                )),
+                (SettingUse::Inherits | SettingUse::Local, _) => {}
+            }
         }
     }
     refusals

@@ -135,6 +135,24 @@ fn a_file_that_would_inherit_a_search_path_is_refused() {
 }
 
 #[test]
+fn a_file_that_would_inherit_a_role_or_a_notation_of_times_is_refused() {
+    for (name, first) in [
+        ("role", "SET ROLE owner"),
+        ("role", "set session role 'owner'; reset all"),
+        ("session authorization", "set session authorization owner"),
+        ("timezone", "SET TIME ZONE 'Asia/Tokyo'"),
+        ("timezone", "set timezone to -7"),
+        ("datestyle", "select set_config('DateStyle', 'DMY', false)"),
+    ] {
+        assert_refused(&[("1.sql", first), ("2.sql", "a")], &format!("migration 2.sql: the {name} that 1.sql sets"));
+        assert!(run(&[("1.sql", first), ("2.sql", &format!("reset {name}; a"))]).is_ok(), "{first}");
+    }
+    for first in ["set local role a", "set role a; set role none", "set time zone local", "update a set role = b"] {
+        assert!(run(&[("1.sql", first), ("2.sql", "a")]).is_ok(), "{first}");
+    }
+}
+
+#[test]
 fn whatever_is_left_over_is_refused_by_name() {
     let goose = "-- +goose Up\na;";
     let journal = r#"{"entries": [{"tag": "1_a"}]}"#;
