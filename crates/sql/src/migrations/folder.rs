@@ -10,7 +10,8 @@ use serde::Deserialize;
 
 use super::{
     foreign,
-    sections::{Refusal, UpScript, find_tool, read_sections},
+    script::can_be_atomic,
+    sections::{NO_TRANSACTION, Refusal, UpScript, find_tool, read_sections},
     statements::split_script,
     tool::{Tool, number_prefix},
 };
@@ -112,6 +113,10 @@ impl<'a> Folder<'a> {
                 return Err(Refusal::of_file(reason));
             }
             script.has_no_transaction |= self.tool == Tool::Diesel && !self.runs_in_transaction(name);
+            // dbmate sends a section as one query, whose statements PostgreSQL commits together.
+            if self.tool == Tool::Dbmate && !text.contains(NO_TRANSACTION) && can_be_atomic(&script.sql) {
+                script.has_no_transaction = false;
+            }
             Ok(script)
         });
         FolderEntry { name: name.to_owned(), text: Some(text.clone()), source_length, script }
@@ -130,6 +135,9 @@ impl<'a> Folder<'a> {
             _ => match foreign::check_name(name, &self.scripts) {
                 Some(reason) => return Some(reason),
                 None if tool == Tool::GolangMigrate && !stem(name).ends_with(".up") => "end with .up.sql".to_owned(),
+                None if tool.required_marker().is_some() && name.rsplit('.').next() != Some("sql") => {
+                    "end with .sql, in lower case".to_owned()
+                }
                 None if tool == Tool::SqlMigrate || self.scripts.len() == 1 => return None,
                 None if self.prefix.is_some() && number_prefix(name) == self.prefix => return None,
                 None => format!("start with a number, as in {}1_name.sql", self.prefix.unwrap_or_default()),

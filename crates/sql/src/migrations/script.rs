@@ -126,6 +126,18 @@ impl Steps {
     }
 }
 
+/// Whether a script has several statements, of which none can need a commit before the next one.
+pub(super) fn can_be_atomic(sql: &str) -> bool {
+    let statements = split_script(sql);
+    let needs_commit = |statement: &ScriptStatement| {
+        let words = statement.words();
+        matches!(find_effect(&words), Effect::Commit | Effect::Procedure)
+            || matches!(words[..], ["alter", "type" | "system" | "database", ..] | [_, "database" | "tablespace", ..])
+            || is_refused_in_transaction(&words, &sql[statement.range.clone()])
+    };
+    statements.len() > 1 && !statements.iter().any(needs_commit)
+}
+
 fn find_refusal(words: &[&str]) -> Option<&'static str> {
     match words {
         ["rollback", rest @ ..] if rest.contains(&"to") => None,

@@ -37,6 +37,8 @@ fn only_up_sections_run_with_any_line_end() {
         ("-- +migrate Up notransaction\na;\n-- +migrate Down notransaction\nx;", "[a]"),
         ("-- +migrate Down notransaction\nx;\n-- +migrate Up\na;", "a"),
         ("-- migrate:up transaction:false\na\n-- migrate:down transaction:false\nx", "[a]"),
+        ("-- migrate:up transaction:false\na; b", "a b"),
+        ("-- migrate:up transaction:false\na; vacuum", "[a vacuum]"),
         ("-- migrate:up\na\n-- migrate:down\nx\n--migrate:up\nb\n-- migrate:down\ny", "commit begin a commit begin b"),
         ("-- Up Migration\na;\n---- DOWN migration (removes all)\nx;", "a"),
         ("-- Down Migration\nx;\n-- Up Migration\na;", "a"),
@@ -150,6 +152,11 @@ fn a_file_that_would_inherit_a_role_or_a_notation_of_times_is_refused() {
     for first in ["set local role a", "set role a; set role none", "set time zone local", "update a set role = b"] {
         assert!(run(&[("1.sql", first), ("2.sql", "a")]).is_ok(), "{first}");
     }
+}
+
+#[test]
+fn an_extension_that_the_tool_would_not_read_is_refused() {
+    assert_refused(&[("1_a.sql", "-- migrate:up\na"), ("2_b.SQL", "-- migrate:up\nb")], "end with .sql, in lower case");
 }
 
 #[test]
