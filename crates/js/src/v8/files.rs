@@ -60,32 +60,43 @@ const NODE_MODULES: &str = "assert assert/strict async_hooks buffer child_proces
     readline/promises repl stream stream/consumers stream/promises stream/web string_decoder sys timers \
     timers/promises tls trace_events tty url util util/types v8 vm wasi worker_threads zlib";
 
+/// What other files resolve to. Unlike `null`, it lets `import.meta.resolve` succeed.
+const NO_FILES: &str = "unavailable:///";
+
 const MAX_DEPTH: usize = 64;
 const SOURCE_MAP_COMMENT: &str = "//# sourceMappingURL=";
 
 /// Returns the folder of the modules, relative to `root`. Blocks.
 pub(super) fn write_program(root: &Path, bundle: &Bundle, settings: &str) -> io::Result<String> {
-    let mut parts = LIBRARY.split('\0');
-    let library = std::iter::from_fn(|| parts.next().zip(parts.next()));
     let mut writer = FileWriter { root, folders: BTreeSet::new() };
-    for (name, source) in library.filter(|(name, _)| SHARED.iter().any(|shared| name.starts_with(shared))) {
+    for (name, source) in shared_library() {
         writer.write(&format!("library/{name}"), source)?;
     }
 
     let program = ProgramFiles::new(bundle);
     let folder = vec!["m"; program.depth].join("/");
     let mut write = |name: &str, content: &str| writer.write(&format!("{folder}/{name}"), content);
+    let mut importable: Vec<_> = bundle.files.keys().cloned().chain([MAIN_MODULE.to_owned()]).collect();
     for (number, module) in bundle.modules.iter().enumerate() {
         for (extension, content) in program.list_files(number, module) {
-            write(&format!("{number}.{extension}"), &content)?;
+            let name = format!("{number}.{extension}");
+            write(&name, &content)?;
+            importable.extend(extension.ends_with("mjs").then_some(name));
         }
     }
-    write(IMPORT_MAP, &program.import_map().to_string())?;
+    write(IMPORT_MAP, &program.import_map(&importable).to_string())?;
     write(MAIN_MODULE, &program.main_module(settings))?;
     for (name, content) in &bundle.files {
         writer.write(&format!("{folder}/{name}"), STANDARD.decode(content).map_err(io::Error::other)?)?;
     }
     Ok(folder)
+}
+
+/// The names and sources of the library's modules that Deno needs.
+fn shared_library() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let mut parts = LIBRARY.split('\0');
+    let library = std::iter::from_fn(move || parts.next().zip(parts.next()));
+    library.filter(|(name, _)| SHARED.iter().any(|shared| name.starts_with(shared)))
 }
 
 /// Writes files that the user of a sandbox can read, whatever the node's umask is.
@@ -156,12 +167,20 @@ impl<'a> ProgramFiles<'a> {
         files
     }
 
-    fn import_map(&self) -> Value {
+    /// Deno's permissions do not apply to static imports, so the map leads to no file but the library and `own_files`.
+    fn import_map(&self, own_files: &[String]) -> Value {
         let library = format!("{}library/", "../".repeat(self.depth));
+        let own = own_files.iter().map(|name| format!("./{name}"));
+        let own = own.chain(self.imported.keys().map(|number| self.url(*number)));
+        let own = own.chain(shared_library().map(|(name, _)| format!("{library}{name}")));
+        let mut files: BTreeMap<_, _> = own.map(|url| (url.clone(), url)).collect();
+        files.insert("file:///".to_owned(), NO_FILES.to_owned());
+
         let replaced = REPLACED.map(|(name, other)| (format!("{library}{name}"), other));
         let provided = PROVIDED.map(|(name, file)| (name.to_owned(), file));
         let imports = replaced.into_iter().chain(provided).map(|(name, file)| (name, format!("{library}{file}")));
         let imports = imports.chain(NODE_MODULES.split(' ').map(|name| (name.to_owned(), format!("node:{name}"))));
+        files.extend(imports);
 
         let mut scopes = BTreeMap::new();
         for (number, module) in self.bundle.modules.iter().enumerate() {
@@ -170,7 +189,7 @@ impl<'a> ProgramFiles<'a> {
             let importer = if module.is_commonjs() { format!("./{number}.eval.mjs") } else { self.url(number) };
             scopes.extend((!links.is_empty()).then_some((importer, links)));
         }
-        json!({ "imports": imports.collect::<BTreeMap<_, _>>(), "scopes": scopes })
+        json!({ "imports": files, "scopes": scopes })
     }
 
     /// Loads what `require` needs without waiting, and starts the script.

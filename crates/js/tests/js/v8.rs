@@ -32,6 +32,19 @@ async fn it_has_the_modules_of_node_webassembly_and_all_locales() {
 }
 
 #[tokio::test]
+async fn a_module_can_import_no_file_of_the_machine() {
+    let Some(fixture) = fixture() else { return };
+    let path = fixture.write("other.json", r#""private""#);
+    let climbing = format!("./{}{}", "..%2f".repeat(32), path.display());
+    for specifier in [format!("file://{}", path.display()), path.display().to_string(), climbing] {
+        let source =
+            format!("import text from '{specifier}' with {{ type: 'json' }}; export default () => new Response(text)");
+        let refusal = fixture.deploy_artifact(source.as_bytes()).await.err().unwrap();
+        assert!(refusal.contains("unavailable:"), "{specifier}: {refusal}");
+    }
+}
+
+#[tokio::test]
 async fn it_compares_in_constant_time_as_workers_do() {
     let Some(fixture) = fixture() else { return };
     let source = "
