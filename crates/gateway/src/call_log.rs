@@ -1,13 +1,13 @@
 //! Logs of calls: a line for each call that the platform refuses, loses or times out, and on demand an access log of
 //! all calls.
 
-use std::{convert::Infallible, io, net::IpAddr, sync::Arc, time::Duration};
+use std::{cell::OnceCell, convert::Infallible, io, net::IpAddr, sync::Arc, time::Duration};
 
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header::REFERER, request::Parts, uri::PathAndQuery};
 use onrush_invoke::{BodyError, CallPhases, InvokeError, Reached, TIMING, TraceContext, WorkerTiming, to_micros_u32};
 use onrush_route_table::RouteEntry;
 use onrush_seams::{SystemClock, WallClock as _};
-use onrush_stats::{CallStats, RouteCounter, RouteRequest};
+use onrush_stats::{CallStats, RouteCounter, RouteRequest, redact_path};
 use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, Origin, VersionNumber, to_millis};
 use tokio::time::Instant;
 
@@ -29,9 +29,6 @@ mod failure_log; // lines for failed calls, with a limit
 
 /// The code of calls whose connection was closed before the reply was complete.
 const CANCELLED: &str = "cancelled";
-
-/// Maximum length of a path in the logs, in bytes.
-const MAX_PATH_BYTES: usize = 1_024;
 
 /// The logs of one gateway.
 pub(crate) struct CallLogger {
@@ -107,6 +104,8 @@ pub(crate) struct CallLogEntry {
     uses_tls: bool,
     method: Method,
     path: Option<PathAndQuery>,
+    /// Its route names the later segments of the path like credentials.
+    public_segments: usize,
     function: Option<FunctionName>,
     route: Option<UncountedRequest>,
     version: Option<VersionNumber>,
@@ -146,6 +145,7 @@ impl CallLogEntry {
             uses_tls: client.uses_tls(),
             method: parts.method.clone(),
             path: parts.uri.path_and_query().cloned(),
+            public_segments: usize::MAX,
             function: None,
             route: None,
             version: None,
@@ -184,6 +184,7 @@ impl CallLogEntry {
 
     /// The request is counted for this route when its response has a head, or when its client leaves before that.
     pub(crate) fn set_route(&mut self, route: &RouteEntry, headers: &HeaderMap) {
+        self.public_segments = route.public_segments;
         self.route = route.counter_in(self.recorders.logger.stats.as_deref()).map(|counter| UncountedRequest {
             counter: Arc::clone(counter),
             referrer: headers.get(REFERER).cloned(),
@@ -298,19 +299,23 @@ impl CallLogEntry {
 
     fn log_failure(&self, event: &'static str, reason: &str, is_platform_fault: bool) {
         let failure = CallFailure { event, reason, reached: self.reached, is_platform_fault };
-        self.recorders.logger.failures.log(&failure, || self.to_record());
+        let path = OnceCell::new();
+        self.recorders.logger.failures.log(&failure, || self.to_record(path.get_or_init(|| self.redacted_path())));
     }
 
-    fn to_record(&self) -> CallRecord<'_> {
+    fn redacted_path(&self) -> String {
+        self.path.as_ref().map(|path| redact_path(path.path(), self.public_segments)).unwrap_or_default()
+    }
+
+    fn to_record<'a>(&'a self, redacted_path: &'a str) -> CallRecord<'a> {
         let duration = self.started.elapsed();
         let duration_ms = to_millis(duration);
-        let path = self.path.as_ref().map_or("", PathAndQuery::path);
         CallRecord {
             started_ms: SystemClock.now_ms().saturating_sub(duration_ms),
             client: self.client,
             uses_tls: self.uses_tls,
             method: &self.method,
-            path: &path[..path.floor_char_boundary(MAX_PATH_BYTES)],
+            path: redacted_path,
             status: self.status,
             function: self.function.as_ref(),
             version: self.version,
@@ -360,7 +365,8 @@ impl Drop for CallLogEntry {
             stats.record(Some(function), self.outcome(), duration);
         }
         if self.recorders.logger.records_calls() {
-            let record = self.to_record();
+            let path = self.redacted_path();
+            let record = self.to_record(&path);
             if let Some(access_log) = &self.recorders.logger.access_log {
                 access_log.record(&record);
             }

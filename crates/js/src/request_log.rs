@@ -14,12 +14,14 @@ pub(crate) struct RequestLog(pub(crate) Arc<dyn GuestLog>);
 
 impl GuestLog for RequestLog {
     fn line(&self, invocation: Option<InvocationId>, stream: LogStream, text: &str) {
-        self.0.line(invocation, stream, describe_request(text).as_deref().unwrap_or(text));
+        self.0.line(invocation, stream, self.describe_request(text).as_deref().unwrap_or(text));
     }
 }
 
-fn describe_request(text: &str) -> Option<String> {
-    let (status, request) = text.strip_prefix(MARK)?.split_once(' ')?;
-    let (method, path) = request.split_once(' ')?;
-    Some(format!("    in {method} {}, status {status}", redact_path(path)))
+impl RequestLog {
+    fn describe_request(&self, text: &str) -> Option<String> {
+        let (status, request) = text.strip_prefix(MARK)?.split_once(' ')?;
+        let (method, path) = request.split_once(' ')?;
+        Some(format!("    in {method} {}, status {status}", redact_path(path, self.0.count_public_segments(path))))
+    }
 }

@@ -46,6 +46,11 @@ pub struct Artifact {
 pub trait GuestLog: Send + Sync {
     /// Takes one line, without its line end.
     fn line(&self, invocation: Option<InvocationId>, stream: LogStream, text: &str);
+
+    /// How many segments of a request's path a line may show, because no route names them like a credential.
+    fn count_public_segments(&self, _path: &str) -> usize {
+        usize::MAX
+    }
 }
 
 /// What the wheels for a Python must fit. A field is empty if it is not known.

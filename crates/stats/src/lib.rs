@@ -29,7 +29,7 @@ pub use self::{
     day::{DAY_INTERVAL_MS, DAY_INTERVALS, DayHistory, IntervalCounts},
     demand::{CallCost, DEMAND_SECONDS, DrainEstimate, FunctionBacklog, FunctionLoad, FunctionUsage, WorkerLoad},
     durations::Durations,
-    redaction::redact_path,
+    redaction::{count_public_segments, redact_path},
     report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
     request_samples::RouteRequest,
     route_counter::{CacheResult, RouteCounter, STATUS_CLASSES},

@@ -50,13 +50,8 @@ const SECRET_WORDS: [&str; 22] = [
 ];
 
 /// A request's path for statistics and logs: at most about 100 bytes of printable text, without query, credentials and
-/// e-mail addresses.
-pub fn redact_path(path: &str) -> String {
-    redact_segments(path, usize::MAX)
-}
-
-/// Like [`redact_path`], and omits all but the first `public_segments`.
-pub(crate) fn redact_segments(path: &str, public_segments: usize) -> String {
+/// e-mail addresses. At most the first `public_segments` are kept, which [`count_public_segments`] tells for a route.
+pub fn redact_path(path: &str, public_segments: usize) -> String {
     let examined = examined_part(path);
     let is_cut = examined.len() + char::MAX.len_utf8() > MAX_EXAMINED_BYTES;
     let query_start = ["%3F", "%3f"].into_iter().filter_map(|mark| examined.find(mark)).min();
@@ -86,7 +81,7 @@ pub(crate) fn examined_part(path: &str) -> &str {
 }
 
 /// How many segments of a route's path precede its first parameter with a name such as `{token}`.
-pub(crate) fn count_public_segments(route_path: &str) -> usize {
+pub fn count_public_segments(route_path: &str) -> usize {
     let is_secret = |segment| match segment {
         PathSegment::Parameter(name) | PathSegment::Rest(name) => has_secret_word(name),
         PathSegment::Literal(_) => false,
@@ -227,7 +222,7 @@ mod tests {
             "/api/getUserProfileById",
             "/<script>",
         ] {
-            assert_eq!(redact_path(path), path);
+            assert_eq!(redact_path(path, usize::MAX), path);
         }
     }
 
@@ -255,7 +250,7 @@ mod tests {
             (long.as_str(), format!("{}…", &long[..MAX_TEXT_BYTES]).as_str()),
             (format!("/{}/hunter2hunter2", "a1".repeat(124)).as_str(), "/…a1a1/…"),
         ] {
-            assert_eq!(redact_path(path), expected);
+            assert_eq!(redact_path(path, usize::MAX), expected);
         }
     }
 
@@ -264,7 +259,7 @@ mod tests {
         for (route, expected) in
             [("/a/{share_token}/{*rest}", "/a/…"), ("/a/{id}/{*key}", "/a/b/…"), ("/a/{id}/c", "/a/b/c")]
         {
-            assert_eq!(redact_segments("/a/b/c", count_public_segments(route)), expected);
+            assert_eq!(redact_path("/a/b/c", count_public_segments(route)), expected);
         }
     }
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::{
     RouteCounter, TopKind,
-    redaction::{examined_part, limit_text, push_printable, redact_segments, referrer_host},
+    redaction::{examined_part, limit_text, push_printable, redact_path, referrer_host},
 };
 
 /// Requests per second of one route and status class that are all offered.
@@ -125,7 +125,7 @@ impl SampleBatch {
     /// The redacted values that a sample adds to the lists of its route.
     pub(crate) fn values(&self, sample: &RequestSample) -> Vec<(TopKind, String)> {
         let text = |range: &Range<usize>| &self.text[range.clone()];
-        let path = redact_segments(text(&sample.path), sample.counter.public_segments);
+        let path = redact_path(text(&sample.path), sample.counter.public_segments);
         let mut values = vec![(TopKind::Clients, sample.client.to_string())];
         if !sample.referrer.is_empty() {
             values.push((TopKind::Referrers, text(&sample.referrer).to_ascii_lowercase()));

@@ -3,6 +3,7 @@
 
 mod archive; // lines to the disk and back
 mod files; // the files and their budget
+pub(crate) mod route_secrets; // what routes hide of a path
 
 use std::{
     collections::{HashMap, VecDeque},

@@ -34,7 +34,7 @@ pub struct CallRecord<'a> {
     pub uses_tls: bool,
     /// The request's method.
     pub method: &'a Method,
-    /// The first 1,024 bytes of the request's path. Without the query, which may contain secrets.
+    /// The start of the request's path, without its query and without what may be a credential.
     pub path: &'a str,
     /// The status of the response; `None` if the client disconnected before.
     pub status: Option<StatusCode>,

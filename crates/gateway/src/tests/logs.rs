@@ -178,6 +178,17 @@ async fn log_lines_over_the_limit_are_left_out_and_counted() {
 }
 
 #[tokio::test]
+async fn a_record_has_no_credential_of_its_path() {
+    let gateway = start_gateway(Config::default(), echo).await;
+    gateway.set_route("join", json!({ "path": "/join/{team}/{token}", "function": "hello" })).await;
+    for (path, recorded) in [("/join/red/x7", "/join/red/…"), ("/function/hello/reset/x7", "/function/hello/reset/…")]
+    {
+        gateway.get(path).await;
+        gateway.call_records.wait_for("path", json!(recorded)).await;
+    }
+}
+
+#[tokio::test]
 async fn a_call_is_recorded_after_the_last_byte_of_its_reply() {
     let (gateway, finish) = start_two_step_gateway().await;
     let head = b"GET /function/hello/a\"b?key=secret HTTP/1.1\r\nhost: h\r\nconnection: close\r\n\r\n";

@@ -127,12 +127,12 @@ async function transmit(request, redirect) {
 }
 
 /**
- * The path and the query are not shown, because they may contain credentials.
+ * Only the origin is shown, because the other parts may contain credentials.
  * @param {string} url
  * @param {string} reason
  */
 function networkError(url, reason) {
-  return new TypeError(`fetch failed for ${url.split("/", 3).join("/")}: ${reason}`);
+  return new TypeError(`fetch failed for ${URL.parse(url)?.origin ?? url}: ${reason}`);
 }
 
 /** @param {Promise<globalThis.Response>} pending */

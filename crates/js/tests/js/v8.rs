@@ -45,6 +45,15 @@ async fn a_module_can_import_no_file_of_the_machine() {
 }
 
 #[tokio::test]
+async fn a_failed_fetch_does_not_show_the_password_of_its_url() {
+    let Some(fixture) = fixture() else { return };
+    let source =
+        "export default () => fetch('https://u:hunter2@a.test/').catch((error) => new Response(error.message))";
+    let message = fixture.deploy(source).await.text("/").await;
+    assert!(message.starts_with("fetch failed for https://a.test: ") && !message.contains("hunter2"), "{message}");
+}
+
+#[tokio::test]
 async fn it_compares_in_constant_time_as_workers_do() {
     let Some(fixture) = fixture() else { return };
     let source = "

@@ -6,7 +6,7 @@ use http::Method;
 use onrush_catalog::Route;
 use onrush_filters::{FilterStack, WaitingRoom};
 use onrush_invoke::InvokeError;
-use onrush_stats::{CallStats, RouteCounter};
+use onrush_stats::{CallStats, RouteCounter, count_public_segments};
 use onrush_types::{
     Code, FunctionName, FunctionRef, PathSegment, Qualifier, RouteFilter, RouteName, RouteSpec, segments,
 };
@@ -37,6 +37,8 @@ pub struct RouteEntry {
     pub(crate) function_patterns: Vec<FunctionPattern>,
     /// Set by its first request, if the gateway keeps statistics.
     pub counter: OnceLock<Arc<RouteCounter>>,
+    /// Logs and traces omit the later segments of its paths.
+    pub public_segments: usize,
 }
 
 impl RouteEntry {
@@ -59,6 +61,7 @@ impl RouteEntry {
             function_patterns: if redirects { Vec::new() } else { FunctionPattern::for_route(path, &rewritten) },
             filters,
             counter: OnceLock::new(),
+            public_segments: count_public_segments(&route.spec.path),
             route: Arc::clone(route),
         }
     }

@@ -11,6 +11,7 @@ use onrush_types::{Backoff, Code};
 use tokio::time::{Instant, timeout};
 
 use super::{CachedVersion, VersionCache, cached_version::PrepareState};
+use crate::logs::route_secrets::RoutedLog;
 
 impl VersionCache {
     /// Waits until the version is ready, and starts its preparation if necessary. The preparation goes on when the
@@ -107,7 +108,11 @@ impl VersionCache {
             files,
             spec: Arc::new(definition.spec.clone()),
             secrets,
-            log: self.resources.logs.guest_log(definition.function.clone(), definition.number),
+            log: Arc::new(RoutedLog {
+                log: self.resources.logs.guest_log(definition.function.clone(), definition.number),
+                function: definition.function.clone(),
+                catalog: self.resources.secrets.catalog.clone(),
+            }),
         };
         let prepared = runtime.prepare(artifact).await.map_err(prepare_error)?;
         drop(permit);
