@@ -48,8 +48,8 @@ impl Worker {
         outcome
     }
 
-    /// Samples the load, retires replaced versions, and admits more calls of programs that have stopped computing. Never
-    /// returns.
+    /// Samples the load, retires replaced versions, and admits more calls of programs that have stopped computing.
+    /// Never returns.
     async fn follow_load(&self) {
         let mut sampled_at = Instant::now();
         let mut clock = ProcessClock::read();

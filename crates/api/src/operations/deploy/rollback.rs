@@ -1,4 +1,4 @@
-//! The rollback of one function. The spec comes from the catalog, so no client can drop a setting that it does not know.
+//! The rollback of one function. The spec comes from the catalog, so no client can drop a setting unknown to it.
 
 use std::sync::Arc;
 
