@@ -135,7 +135,10 @@ impl<'a> Folder<'a> {
             _ => match foreign::check_name(name, &self.scripts) {
                 Some(reason) => return Some(reason),
                 None if tool == Tool::GolangMigrate && !stem(name).ends_with(".up") => "end with .up.sql".to_owned(),
-                None if tool.required_marker().is_some() && name.rsplit('.').next() != Some("sql") => {
+                None if tool.required_marker().is_some()
+                    && is_sql_name(name)
+                    && name.rsplit('.').next() != Some("sql") =>
+                {
                     "end with .sql, in lower case".to_owned()
                 }
                 None if tool == Tool::SqlMigrate || self.scripts.len() == 1 => return None,
