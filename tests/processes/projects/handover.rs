@@ -13,11 +13,13 @@ async fn start(settings: &str) -> Option<Cluster> {
     Some(Cluster::start_with(EXE, 1, &format!("process-isolation = \"none\"\n{settings}")).await)
 }
 
-/// Releases a warm server. Each of its processes records its id, and then waits while the file `held` exists.
+/// Releases a warm server. Each of its processes records its id, and waits while the file `held` exists. It ends if
+/// the file `broken` exists.
 async fn up(cluster: &Cluster, version: u32) -> Output {
     let root = cluster.root().display();
     let command = format!(
-        "echo $$ >> {root}/started-{version}; while test -e {root}/held; do sleep 0.05; done; exec python3 server.py"
+        "echo $$ >> {root}/started-{version}; while test -e {root}/held; do sleep 0.05; done; \
+         test -e {root}/broken || exec python3 server.py"
     );
     let manifest = format!("[function.app]\nruntime = 'python'\ncommand = '{command}'\nwarm = 1\n");
     let files = [("server.py", SERVER.as_bytes()), ("onrush.toml", manifest.as_bytes())];
@@ -74,4 +76,22 @@ async fn a_replaced_version_ends_soon_and_starts_before_an_alias_returns_to_it()
     cluster.onrush(0, &["alias", "set", "app", "live", "1"]).await.success();
     let started = running(&cluster, 1);
     assert!(started.contains(&ask(&cluster, "app@live").await), "{started:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_an_alias_nor_a_route_moves_to_a_version_that_does_not_start() {
+    let Some(cluster) = start("").await else { return };
+    up(&cluster, 1).await.success();
+    up(&cluster, 2).await.success();
+    let route = ["route", "set", "site", "--path", "/site", "--function"];
+    cluster.onrush(0, &[&route[..], &["app"]].concat()).await.success();
+    cluster.onrush(0, &["alias", "set", "app", "live", "2"]).await.success();
+    wait_for_processes(&cluster, 1, false).await;
+
+    fs::write(cluster.root().join("broken"), "").unwrap();
+    for change in [&["alias", "set", "app", "live", "1"][..], &[&route[..], &["app@1"]].concat()] {
+        let refused = cluster.onrush(0, change).await;
+        assert!(refused.code == 1 && refused.stderr.contains("no worker has started version 1"), "{refused:?}");
+    }
+    assert!(running(&cluster, 2).contains(&ask(&cluster, "app@live").await));
 }

@@ -6,6 +6,8 @@
 //! 4. The command is proposed only while the client waits, and after a leader has answered.
 //! 5. The reply is made from the outcome, not from what later changes have left.
 
+mod successors; // programs start before calls move to them
+
 use std::sync::Arc;
 
 use axum::response::{IntoResponse as _, Response};
@@ -175,6 +177,7 @@ impl Api {
 
     /// Proposes the command of a change, unless that has an outcome already or its client has gone.
     pub(super) async fn commit(&self, change: &Change, command: Command) -> Result<Committed, ApiError> {
+        Box::pin(self.start_successors(change.id, &command)).await?;
         self.confirm_author().await?;
         // A wait for a leader ends here, before the client is checked for the last time.
         let catalog = self.catalog_for(change).await?;

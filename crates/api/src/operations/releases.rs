@@ -1,18 +1,14 @@
 //! Publishing, and aliases.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use futures::future::join_all;
-use onrush_catalog::{Alias, Catalog, Command, Committed, Function, Outcome, VersionName};
+use onrush_catalog::{Alias, Catalog, Command, Committed, Function, Outcome};
 use onrush_types::{
     AliasTarget, Annotations, Code, FunctionName, Label, ReleaseNumber, RequestId, Revision, VersionNumber,
 };
 
 use super::{Change, apps::check_rollback, is_expected};
 use crate::{Api, ApiError, Operation};
-
-/// How long an alias waits for the programs to which it moves. Clients of the Lambda API give up after a minute.
-const MAX_START_WAIT: Duration = Duration::from_secs(30);
 
 /// A request to publish the newest version of a function.
 #[derive(Debug, Clone)]
@@ -104,7 +100,6 @@ impl Api {
     }
 
     async fn commit_alias(self: &Arc<Self>, change: Change, alias: AliasRequest) -> Result<SetAliasOutcome, ApiError> {
-        self.start_new_targets(&alias).await?;
         let decided = self.decide(change.clone(), alias.to_command()).await;
         let committed = decided.map_err(|error| {
             self.mark_outdated(error, |catalog| {
@@ -112,29 +107,6 @@ impl Api {
             })
         })?;
         describe_alias(&*self.catalog(false).await?, &alias.name, Some(&alias), &change, &committed)
-    }
-
-    /// Starts the programs to which an existing alias moves, while its present versions still serve. The alias moves
-    /// even if some nodes fail at that, because gateways avoid those.
-    async fn start_new_targets(&self, request: &AliasRequest) -> Result<(), ApiError> {
-        let function = &request.name.function;
-        let catalog = self.catalog(false).await?;
-        let alias = find_alias(&catalog, &request.name);
-        let Some(alias) = alias.filter(|_| self.may(Some(&function.namespace), Operation::ChangeFunction)) else {
-            return Ok(());
-        };
-        let added = request.target.versions().filter(|number| alias.target.versions().all(|old| old != *number));
-        let programs =
-            added.filter_map(|number| catalog.version(function, number)).filter(|it| it.spec.has_processes());
-        let names: Vec<_> = programs
-            .map(|version| VersionName {
-                function: function.clone(),
-                number: version.number,
-                revision: version.revision,
-            })
-            .collect();
-        join_all(names.iter().map(|name| self.parts.control.await_ready(name, MAX_START_WAIT))).await;
-        Ok(())
     }
 
     /// One alias.
