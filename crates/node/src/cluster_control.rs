@@ -76,13 +76,13 @@ impl NodeControl for ClusterControl {
         let view = self.view.borrow().clone();
         let catalog = self.local.catalog.borrow().clone();
         let workers = view.alive().filter(|node| node.roles.worker && catalog.nodes.contains_key(&node.id));
-        // The node that takes a deploy has tried the start already, so it starts only a process that stays.
+        // The node that takes a deploy has tried the start already, but not that of an earlier version.
         let newest = catalog.functions.get(&version.function).map(|function| &function.latest);
-        let keeps_process = newest.is_some_and(|it| it.number != version.number || it.spec.process.warm > 0);
+        let is_earlier = newest.is_some_and(|newest| newest.number != version.number);
         let not_ready = workers.map(|node| node.id).map(|id| async move {
             let ready = if id != self.me {
                 self.peers.await_ready(id, version, timeout).await
-            } else if keeps_process {
+            } else if is_earlier {
                 self.local.await_ready(version, timeout).await
             } else {
                 self.local.await_prepared(version, timeout).await

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use onrush_catalog::{Catalog, Function};
+use onrush_catalog::{Catalog, Function, FunctionVersion};
 
 /// The functions whose latest versions are newest, newest first.
 pub(crate) fn newest_functions(catalog: &Catalog, limit: usize) -> Vec<Arc<Function>> {
@@ -15,4 +15,11 @@ pub(crate) fn newest_functions(catalog: &Catalog, limit: usize) -> Vec<Arc<Funct
     newest.truncate(limit);
     newest.sort_unstable_by_key(newest_first);
     newest.into_iter().cloned().collect()
+}
+
+/// A function's newest version, and the earlier ones with `warm` processes that an alias or a route names.
+pub(crate) fn list_live_versions<'f>(catalog: &Catalog, function: &'f Function) -> Vec<&'f Arc<FunctionVersion>> {
+    let earlier = function.versions.values().rev().skip(1);
+    let named = earlier.filter(|it| it.spec.process.warm > 0 && catalog.names_version(&function.name, it.number));
+    std::iter::once(&function.latest).chain(named).collect()
 }

@@ -95,3 +95,26 @@ async fn neither_an_alias_nor_a_route_moves_to_a_version_that_does_not_start() {
     }
     assert!(running(&cluster, 2).contains(&ask(&cluster, "app@live").await));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_worker_leaves_calls_to_others_until_it_has_the_warm_processes_of_all_named_versions() {
+    let Some(mut cluster) = start("").await else { return };
+    up(&cluster, 1).await.success();
+    cluster.onrush(0, &["alias", "set", "app", "live", "1"]).await.success();
+    up(&cluster, 2).await.success();
+    let before = [1, 2].map(|version| running(&cluster, version).len());
+    let serving = ask(&cluster, "app").await;
+
+    fs::write(cluster.root().join("held"), "").unwrap();
+    let late = cluster.join("late").await;
+    wait::until("the starts on the new worker", TIMEOUT, async || {
+        let now = [1, 2].map(|version| running(&cluster, version).len());
+        if now[0] > before[0] && now[1] > before[1] { Ok(()) } else { Err(format!("{now:?}")) }
+    })
+    .await;
+    let url = format!("{}/function/app/", cluster.members[late].gateway());
+    for _ in 0..10 {
+        let response = cluster.http.post(&url).body("result = os.getpid()").send().await.unwrap();
+        assert_eq!(response.text().await.unwrap(), serving);
+    }
+}

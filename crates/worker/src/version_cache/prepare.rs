@@ -40,11 +40,16 @@ impl VersionCache {
     pub(crate) async fn prefetch(self: &Arc<Self>, version: &Arc<CachedVersion>) {
         let kind = version.definition.spec.runtime;
         let has_runtime = self.resources.runtimes.iter().any(|runtime| runtime.kind() == kind);
-        if has_runtime && version.prepared().is_none() && !version.has_failed() {
-            // A failure is in the log already, and the next call of the version gets it as its error.
-            self.prepare(version).await.ok();
-            self.wait_until_idle().await;
+        if !has_runtime || version.prepared().is_some() || version.has_failed() {
+            return;
         }
+        if version.definition.spec.process.warm > 0 {
+            // Its start may take long, and must not delay the other versions.
+            return self.start_preparing(version);
+        }
+        // A failure is in the log already, and the next call of the version gets it as its error.
+        self.prepare(version).await.ok();
+        self.wait_until_idle().await;
     }
 
     /// Starts the preparation, unless it is in progress or done, or has failed and the backoff has not passed.
@@ -124,6 +129,9 @@ impl VersionCache {
         // While an earlier version serves the calls, none of them has to wait for the first instance.
         if self.ready_before(version).is_some() {
             prepared.start_one().await.map_err(prepare_error)?;
+        } else if definition.spec.process.warm > 0 {
+            // Meanwhile, other nodes take the calls. After a failure the runtime tries again, and reports it.
+            prepared.check_start().await.ok();
         }
         Ok(prepared)
     }

@@ -9,7 +9,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use crate::{
-    load_meter::SAMPLE_INTERVAL, memory_pressure::monitor_memory, prefetch::newest_functions,
+    load_meter::SAMPLE_INTERVAL,
+    memory_pressure::monitor_memory,
+    prefetch::{list_live_versions, newest_functions},
     process_clock::ProcessClock,
 };
 
@@ -108,8 +110,10 @@ impl Worker {
 
     async fn prefetch_versions(&self, catalog: &Catalog) {
         for function in newest_functions(catalog, self.prefetch_limit) {
-            let version = self.versions.get_or_insert(catalog, &function, &function.latest);
-            self.versions.prefetch(&version).await;
+            for definition in list_live_versions(catalog, &function) {
+                let version = self.versions.get_or_insert(catalog, &function, definition);
+                self.versions.prefetch(&version).await;
+            }
         }
     }
 
