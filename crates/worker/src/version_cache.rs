@@ -6,10 +6,12 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use onrush_catalog::{ArtifactStore, Catalog, Function, FunctionVersion};
 use onrush_runtime::{Runtime, Usage};
+use onrush_seams::WallClock;
 use onrush_stats::StartFailure;
 use onrush_types::{FunctionName, Revision, VersionNumber};
 use parking_lot::RwLock;
@@ -30,6 +32,9 @@ mod retirement; // replaced versions go soon
 /// Maximum number of start failures that a node reports.
 const MAX_REPORTED_FAILURES: usize = 100;
 
+/// A node that begins to prepare a version so long after its commit was paused or cut off.
+const LATE_AFTER: Duration = Duration::from_secs(5);
+
 /// What preparing a version needs.
 pub(crate) struct PrepareResources {
     pub(crate) runtimes: Vec<Arc<dyn Runtime>>,
@@ -37,6 +42,7 @@ pub(crate) struct PrepareResources {
     pub(crate) secrets: SecretSource,
     pub(crate) logs: Arc<LogRing>,
     pub(crate) metrics: Arc<WorkerMetrics>,
+    pub(crate) clock: Arc<dyn WallClock>,
 }
 
 type VersionTable = HashMap<FunctionName, FunctionVersions>;
@@ -107,6 +113,12 @@ impl VersionCache {
     /// Whether the version was deployed after this node had started.
     pub(crate) fn is_new(&self, version: &CachedVersion) -> bool {
         version.definition.revision > self.initial_revision
+    }
+
+    /// Whether the other nodes have a head start in preparing the version, which this node tries for the first time.
+    pub(crate) fn is_late_with(&self, version: &CachedVersion) -> bool {
+        let age = Duration::from_millis(self.resources.clock.now_ms().saturating_sub(version.definition.created_ms));
+        version.failures() == 0 && version.preparing_since().is_some_and(|since| age > LATE_AFTER + since.elapsed())
     }
 
     fn mark_used(&self, version: &CachedVersion) {

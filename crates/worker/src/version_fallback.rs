@@ -33,10 +33,12 @@ impl VersionCache {
         requested: &Arc<CachedVersion>,
         fallback: Fallback,
     ) -> Result<ReadyVersion, InvokeError> {
-        let earlier_version = || {
-            if fallback.earlier_version { self.ready_before(requested).and_then(ReadyVersion::new) } else { None }
-        };
         self.start_preparing(requested);
+        let earlier_version = || {
+            // Calls of the other nodes have left the earlier version behind already.
+            let is_allowed = fallback.earlier_version && !(fallback.other_node && self.is_late_with(requested));
+            is_allowed.then(|| self.ready_before(requested)).flatten().and_then(ReadyVersion::new)
+        };
         // A version that was deployed after this node had started has to be compiled, which takes long.
         if self.is_new(requested)
             && let Some(earlier) = earlier_version()

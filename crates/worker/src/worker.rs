@@ -95,6 +95,7 @@ impl Worker {
     /// A worker that accepts calls at once. Its background work is [`Worker::run`].
     pub fn new(config: Config, parts: WorkerParts) -> Arc<Self> {
         let metrics = Arc::new(WorkerMetrics::new());
+        let clock = Arc::clone(&parts.clock);
         let logs = LogRing::new(config.logs.clone(), Arc::clone(&parts.node_name), parts.clock, parts.log_directory);
         let resources = PrepareResources {
             runtimes: parts.runtimes,
@@ -102,6 +103,7 @@ impl Worker {
             secrets: SecretSource { vault: parts.vault, catalog: parts.catalog.clone() },
             logs: Arc::clone(&logs),
             metrics: Arc::clone(&metrics),
+            clock,
         };
         let worker = Self {
             catalog_wait: config.catalog_wait,

@@ -143,3 +143,19 @@ async fn a_replaced_version_stays_while_an_alias_or_calls_name_it() {
     }
     assert!(!is_first_kept_after(&node, 10).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_learns_of_a_version_late_leaves_its_calls_to_other_nodes() {
+    let node = test_node(Config::default());
+    let long_ago = deploy_second_version(&node, |_, _| ()).await;
+    let fallback = Fallback { earlier_version: true, other_node: true };
+    assert_eq!(node.call(&CallTarget { fallback, ..long_ago }, "/").await.unwrap_err().code, Code::Behind);
+
+    let spec = FunctionSpec::new(RuntimeKind::Wasm, ArtifactRef { digest: Digest([3; 32]), size: 1 });
+    let command = Command::PutFunction { name: name("f"), spec, expected: None };
+    let proposal =
+        Proposal { request: RequestId::new(), at_ms: onrush_seams::WallClock::now_ms(&SystemClock), command };
+    let revision = node.store.commit(proposal, Duration::from_secs(1)).await.unwrap().revision;
+    let just_now = CallTarget { fallback, ..CallTarget::new(name("f"), VersionNumber(3), revision) };
+    assert_eq!(earlier_version(&node.call(&just_now, "/").await.unwrap()), Some(VersionNumber(1)));
+}
