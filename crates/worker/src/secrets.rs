@@ -14,12 +14,15 @@ pub(crate) struct SecretSource {
 }
 
 impl SecretSource {
-    /// The environment variables with the secrets that the version names, as in the newest catalog.
+    /// The environment variables with the secrets that the version names.
     ///
     /// # Errors
     /// Which secret is missing or cannot be decrypted, and what to do.
-    pub(crate) fn decrypt_for(&self, version: &FunctionVersion) -> Result<Vec<(String, SecretValue)>, String> {
-        let catalog = self.catalog.borrow().clone();
-        open_function_secrets(&self.vault, &catalog, &version.function, &version.spec)
+    pub(crate) fn decrypt_for(
+        &self,
+        catalog: &Catalog,
+        version: &FunctionVersion,
+    ) -> Result<Vec<(String, SecretValue)>, String> {
+        open_function_secrets(&self.vault, catalog, &version.function, &version.spec)
     }
 }

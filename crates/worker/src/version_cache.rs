@@ -232,8 +232,7 @@ impl VersionCache {
                 return !cached.versions.is_empty();
             };
             cached.versions.retain(|version| {
-                function.versions.contains_key(&version.definition.number)
-                    && version.secrets_changed == catalog.secrets_changed(&version.definition)
+                function.versions.contains_key(&version.definition.number) && self.has_current_secrets(version, catalog)
             });
             for version in &cached.versions {
                 cap_changed |= version.update_cap(function);
@@ -241,6 +240,17 @@ impl VersionCache {
             !cached.versions.is_empty()
         });
         cap_changed
+    }
+
+    /// A secret that is set to the value that it had changes nothing.
+    fn has_current_secrets(&self, version: &CachedVersion, catalog: &Catalog) -> bool {
+        let changed = catalog.secrets_changed(&version.definition);
+        std::mem::replace(&mut *version.secrets_changed.lock(), changed) == changed
+            || self
+                .resources
+                .secrets
+                .decrypt_for(catalog, &version.definition)
+                .is_ok_and(|now| Some(now) == *version.secrets.lock())
     }
 
     /// Cancels the preparations in progress and waits for their tasks.

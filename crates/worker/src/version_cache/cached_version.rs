@@ -8,7 +8,7 @@ use std::sync::{
 use onrush_catalog::{Function, FunctionVersion};
 use onrush_invoke::InvokeError;
 use onrush_runtime::Prepared;
-use onrush_types::Revision;
+use onrush_types::{Revision, SecretValue};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
@@ -27,7 +27,9 @@ pub(crate) struct CachedVersion {
     /// The function's own cap, which overrides the version's.
     function_cap: AtomicU32,
     /// When its secrets were last changed. With other secrets the version is prepared anew.
-    pub(super) secrets_changed: Revision,
+    pub(super) secrets_changed: Mutex<Revision>,
+    /// Those with which it is prepared.
+    pub(super) secrets: Mutex<Option<Vec<(String, SecretValue)>>>,
     pub(super) prepared: OnceLock<Arc<dyn Prepared>>,
     pub(super) state: watch::Sender<PrepareState>,
     /// The number of its last use; see [`VersionCache::mark_used`](super::VersionCache).
@@ -51,7 +53,8 @@ impl CachedVersion {
             function_state: OnceLock::new(),
             cap_share: CachedShare::default(),
             function_cap: AtomicU32::new(NO_CAP),
-            secrets_changed,
+            secrets_changed: Mutex::new(secrets_changed),
+            secrets: Mutex::default(),
             prepared: OnceLock::new(),
             state: watch::Sender::new(PrepareState::NotStarted),
             last_used: AtomicU64::new(0),

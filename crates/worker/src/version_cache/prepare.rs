@@ -104,7 +104,9 @@ impl VersionCache {
 
         // Acquired after the download, so that a slow peer does not keep other versions from being compiled.
         let permit = parallel.acquire().await.map_err(|_| unavailable("this node is stopping"))?;
-        let secrets = self.resources.secrets.decrypt_for(definition).map_err(unavailable)?;
+        let catalog = self.resources.secrets.catalog.borrow().clone();
+        let secrets = self.resources.secrets.decrypt_for(&catalog, definition).map_err(unavailable)?;
+        *version.secrets.lock() = Some(secrets.clone());
         let artifact = Artifact {
             function: definition.function.clone(),
             version: definition.number,

@@ -500,6 +500,9 @@ async fn a_changed_secret_prepares_the_versions_that_name_it_anew() {
         node.runtime.secrets().iter().filter(|secrets| **secrets == expected).count()
     };
     assert_eq!((prepared_with("one"), prepared_with("two")), (1, 0), "the other function gets no secret");
+    set(&vault, "one").await;
+    node.worker.versions.apply_catalog(&node.store.watch().borrow());
+    assert_eq!(node.worker.versions.len(), 2, "the same value changes nothing");
     set(&vault, "two").await;
     until("the version that names the secret is prepared again", || node.runtime.prepared() == 3).await;
     assert_eq!((prepared_with("one"), prepared_with("two")), (1, 1));
