@@ -148,6 +148,14 @@ async fn a_function_goes_back_to_the_version_before() {
     }
     let again = cluster.onrush(0, &["rollback", "f", "-o", "json"]).await.json();
     assert_eq!((&again["version"], &again["environment"]["A"]), (&4.into(), &"b".into()), "{again}");
+
+    let url = |path: &str| format!("{}/v1/namespaces/default/{path}", cluster.members[0].api());
+    for path in ["functions/f/rollback", "apps/f/rollback"] {
+        let response = cluster.http.post(url(path)).json(&serde_json::json!({ "version": 2 })).send().await.unwrap();
+        assert_eq!(response.status(), 400, "a document is not ignored");
+    }
+    let response = cluster.http.post(url("functions/f/rollback?version=1")).send().await.unwrap();
+    assert_eq!(response.json::<serde_json::Value>().await.unwrap()["version"], 5);
 }
 
 #[tokio::test(flavor = "multi_thread")]

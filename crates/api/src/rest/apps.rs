@@ -17,7 +17,7 @@ use utoipa::{IntoParams, ToSchema};
 use self::release_document::ReleaseDocument;
 use super::{
     endpoint::endpoints,
-    input::{ChangeQuery, PathParams, QueryParams},
+    input::{ChangeQuery, PathParams, QueryParams, refuse_document},
     openapi::schemas::{Errors, request_id},
     output::JsonResult,
     workflows::ListQuery,
@@ -150,7 +150,9 @@ async fn roll_back_app(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<RollbackQuery>,
+    request: Request,
 ) -> JsonResult<ReleaseResult> {
+    refuse_document(&api, request).await?;
     let name = parse::app_name(&namespace, &name)?;
     let RollbackQuery { release, dry_run, user, request_id } = query;
     let options = ReleaseOptions { user, is_dry_run: dry_run, request: parse::request_id(&request_id)? };

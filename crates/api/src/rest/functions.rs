@@ -20,7 +20,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::{
     calls::request_body,
     endpoint::endpoints,
-    input::{DeployDocument, LogQuery, PathParams, QueryParams, ReadQuery, RemoveQuery},
+    input::{DeployDocument, LogQuery, PathParams, QueryParams, ReadQuery, RemoveQuery, refuse_document},
     openapi::schemas::{Errors, request_id},
     output::JsonResult,
     paging::PageQuery,
@@ -177,7 +177,9 @@ async fn roll_back_function(
     State(api): State<Arc<Api>>,
     PathParams((namespace, name)): PathParams<(String, String)>,
     QueryParams(query): QueryParams<RollbackQuery>,
+    request: Request,
 ) -> JsonResult<DeployedView> {
+    refuse_document(&api, request).await?;
     let rollback = FunctionRollback {
         name: parse::function_name(&namespace, &name)?,
         version: query.version.map(VersionNumber),

@@ -325,6 +325,14 @@ impl Api {
     }
 }
 
+/// For a request whose parameters have defaults: a document that names them must not be ignored.
+pub(super) async fn refuse_document(api: &Api, request: Request<Body>) -> Result<(), ApiError> {
+    if matches!(read_body(request, api.config.max_json).await?.trim_ascii(), b"" | b"{}") {
+        return Ok(());
+    }
+    Err(ApiError::bad_request("this request takes no document; put its parameters into the URL, as in ?NAME=VALUE"))
+}
+
 /// Reads a document of at most `limit` bytes.
 pub(super) async fn read_body(request: Request<Body>, limit: usize) -> Result<bytes::Bytes, ApiError> {
     let (head, body) = request.into_parts();
