@@ -45,6 +45,11 @@ const FILE_SERVERS: [&str; 19] = [
 
 const BUILD_OUTPUTS: [&str; 6] = ["dist", "build", "out", "lib", ".next", ".output"];
 
+const START_SCRIPTS: [&str; 2] = ["start:prod", "start"];
+
+/// Scripts may refer to each other in a cycle.
+const MAX_SCRIPT_DEPTH: usize = 4;
+
 /// A directory with its `package.json`, if it has one.
 pub(super) struct NodePackage<'a> {
     pub(super) directory: &'a Path,
@@ -118,7 +123,7 @@ impl<'a> NodePackage<'a> {
 
     /// `web`, or else the project's script, unless it is only for development.
     pub(super) fn find_start<'s>(&'s self, web: Option<&'s str>) -> Option<&'s str> {
-        let scripts = ["start:prod", "start"].into_iter().filter_map(|name| self.script(name));
+        let scripts = START_SCRIPTS.into_iter().filter_map(|name| self.script(name));
         let start = web.into_iter().chain(scripts).map(|command| self.resolve_script(command)).next();
         start.filter(|command| !is_file_server(command))
     }
@@ -132,7 +137,10 @@ impl<'a> NodePackage<'a> {
         let project = Project::new("a Node.js project").with("runtime", runtime);
         let project = project.with_note(note).with_note(self.describe_several_locks());
         let project = match (command, &entry) {
-            (Some(command), _) => project.with("command", with_interpreter(command)).in_container(),
+            (Some(command), _) => {
+                let steps = self.find_steps_before(web).into_iter().chain([command]).map(with_interpreter);
+                project.with("command", steps.collect::<Vec<_>>().join(" && ")).in_container()
+            }
             (None, Some((name, text))) if contains_any(text, &HANDLER_FORMS) => {
                 project.with("handler", format!("{}.handler", Path::new(name).with_extension("").display()))
             }
@@ -145,15 +153,20 @@ impl<'a> NodePackage<'a> {
         Some(Project { build_outputs, ..project.with_optional("build", self.build_command()).with_memory() })
     }
 
+    /// What npm would run before the start, such as `prestart`, unless the build has run it.
+    fn find_steps_before(&self, web: Option<&str>) -> Vec<&str> {
+        let own = || START_SCRIPTS.into_iter().find(|name| self.script(name).is_some());
+        let first = web.map_or_else(own, find_script_name);
+        let names = std::iter::successors(first, |name| find_script_name(self.script(name)?)).take(MAX_SCRIPT_DEPTH);
+        let steps = names.filter_map(|name| self.script(&format!("pre{name}"))).map(|step| self.resolve_script(step));
+        let build = self.find_build_script().and_then(|name| self.script(name)).map(|it| self.resolve_script(it));
+        steps.filter(|step| Some(*step) != build && !matches!(*step, "npm install" | "npm ci")).collect()
+    }
+
     /// Replaces `npm start` and the like with the script, because nodes may have no package manager.
     fn resolve_script<'s>(&'s self, mut command: &'s str) -> &'s str {
-        // Scripts may refer to each other in a cycle.
-        for _ in 0..4 {
-            let script = match command.split_whitespace().collect::<Vec<_>>().as_slice() {
-                ["npm" | "yarn" | "pnpm", "run", name] | ["npm" | "yarn" | "pnpm", name] => self.script(name),
-                _ => None,
-            };
-            command = script.unwrap_or(command);
+        for _ in 0..MAX_SCRIPT_DEPTH {
+            command = find_script_name(command).and_then(|name| self.script(name)).unwrap_or(command);
         }
         command.strip_prefix("npx ").filter(|rest| !rest.starts_with('-')).unwrap_or(command)
     }
@@ -177,6 +190,14 @@ impl<'a> NodePackage<'a> {
         let mut code = names.filter(|name| [".js", ".mjs", ".cjs", ".html", ".py"].iter().any(|it| name.ends_with(it)));
         let (name, None) = (code.next()?, code.next()) else { return None };
         (name.ends_with("js") && !self.exists()).then_some(name)
+    }
+}
+
+/// The script that a command such as `npm start` runs.
+fn find_script_name(command: &str) -> Option<&str> {
+    match command.split_whitespace().collect::<Vec<_>>()[..] {
+        ["npm" | "yarn" | "pnpm", "run", name] | ["npm" | "yarn" | "pnpm", name] => Some(name),
+        _ => None,
     }
 }
 

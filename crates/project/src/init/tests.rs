@@ -84,6 +84,18 @@ fn assert_lines(cases: &[(&[(&str, &str)], &str)]) {
 }
 
 #[test]
+fn what_npm_runs_before_the_start_is_part_of_the_command_unless_it_is_the_build() {
+    let migrates = ("package.json", r#"{"scripts": {"prestart": "node migrate.js", "start": "node a.js"}}"#);
+    let builds = r#"{"scripts": {"prestart": "npm run build", "build": "tsc", "start": "node a.js"}}"#;
+    assert_lines(&[
+        (&[migrates], r#"command = "node migrate.js && node a.js""#),
+        (&[migrates, ("Procfile", "web: npm start")], r#"command = "node migrate.js && node a.js""#),
+        (&[migrates, ("Procfile", "web: node b.js")], r#"command = "node b.js""#),
+        (&[("package.json", builds)], r#"command = "node a.js""#),
+    ]);
+}
+
+#[test]
 fn the_procfile_decides() {
     let (module, migrate) = (("go.mod", ""), ("cmd/migrate/main.go", "package main"));
     let package = ("package.json", r#"{"scripts": {"start": "node a.js", "live": "node b.js"}}"#);
