@@ -58,7 +58,7 @@ impl FileKind {
 
 /// The hint for a line that reports a failed write.
 fn explain(text: &str, scratch: &[String]) -> Option<String> {
-    let around_sign = SIGNS.iter().find_map(|sign| text.split_once(sign));
+    let around_sign = SIGNS.iter().find_map(|sign| text.rsplit_once(sign));
     if around_sign.is_none() && !SQLITE_SIGNS.iter().any(|sign| text.contains(sign)) {
         return None;
     }
@@ -162,6 +162,7 @@ mod tests {
     fn a_hint_has_the_path_and_the_remedy_for_its_kind() {
         for (text, path, remedy) in [
             ("OSError: [Errno 30] Read-only file system: '.stamp'", ".stamp", r#"scratch = ["a", ".stamp"]"#),
+            ("OSError(30, 'Read-only file system') [Errno 30] Read-only file system: 'b.pdf'", "b.pdf", "S3"),
             ("1.5 Error: EROFS: read-only file system, open '/var/task/my.log'", "my.log", r#"["a", "my.log"]"#),
             ("touch: cannot touch 'counter': Read-only file system", "counter", "\"file:counter\" if it is a file"),
             ("sh: can't create /app/uploads/a.txt: Read-only file system", "/app/uploads/a.txt", "S3"),

@@ -262,6 +262,9 @@ fn explain(spec: &FunctionSpec, failure: &CodedError, place: &str, output: &[Str
              or compile it first, as with `esbuild FILE --bundle --format=esm`",
         );
     }
+    if why.contains("No module named 'pkg_resources'") {
+        why.push_str("\nAdd `setuptools<81` to the project's dependencies, because later releases lack pkg_resources");
+    }
     ApiError::new(failure.code, why)
 }
 
