@@ -2,7 +2,12 @@
 
 use std::{fs, path::Path};
 
-use onrush_tests::{Cluster, cluster::TIMEOUT, process::Output, wait};
+use onrush_tests::{
+    Cluster,
+    cluster::TIMEOUT,
+    process::{self, Output},
+    wait,
+};
 
 use super::{SERVER, write_project};
 use crate::EXE;
@@ -22,7 +27,8 @@ async fn up(cluster: &Cluster, version: u32) -> Output {
          test -e {root}/broken || exec python3 server.py"
     );
     let manifest = format!("[function.app]\nruntime = 'python'\ncommand = '{command}'\nwarm = 1\n");
-    let files = [("server.py", SERVER.as_bytes()), ("onrush.toml", manifest.as_bytes())];
+    let server = format!("{SERVER}# version {version}\n");
+    let files = [("server.py", server.as_bytes()), ("onrush.toml", manifest.as_bytes())];
     let manifest = write_project(cluster, "app", &files).join("onrush.toml");
     cluster.onrush(0, &["up", "-f", manifest.to_str().unwrap()]).await
 }
@@ -72,6 +78,12 @@ async fn a_replaced_version_ends_soon_and_starts_before_an_alias_returns_to_it()
     up(&cluster, 2).await.success();
     cluster.onrush(0, &["alias", "set", "app", "live", "2"]).await.success();
     wait_for_processes(&cluster, 1, false).await;
+    let programs = cluster.members[0].dir().join("programs").display().to_string();
+    wait::until("only the files of version 2", TIMEOUT, async || {
+        let found = process::run("grep".as_ref(), &["-rh", "--include=server.py", "^# version", &programs]).await;
+        if found.stdout == "# version 2\n" { Ok(()) } else { Err(found.stdout) }
+    })
+    .await;
 
     cluster.onrush(0, &["alias", "set", "app", "live", "1"]).await.success();
     let started = running(&cluster, 1);
