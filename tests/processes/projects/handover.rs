@@ -119,6 +119,8 @@ async fn a_new_worker_leaves_calls_to_others_until_it_has_the_warm_processes_of_
 
     fs::write(cluster.root().join("held"), "").unwrap();
     let late = cluster.join("late").await;
+    // In its first second, a gateway knows no worker but its own.
+    cluster.status_until(late, "the first worker", TIMEOUT, |status| status["nodes"][0]["alive"] == true).await;
     wait::until("the starts on the new worker", TIMEOUT, async || {
         let now = [1, 2].map(|version| running(&cluster, version).len());
         if now[0] > before[0] && now[1] > before[1] { Ok(()) } else { Err(format!("{now:?}")) }
