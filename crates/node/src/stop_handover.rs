@@ -5,7 +5,7 @@ use std::{future::pending, time::Duration};
 
 use onrush_api::StallDetector;
 use onrush_catalog::{HealthAge, NodeHealth};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{info, warn};
 
 use crate::cluster_control::ClusterControl;
@@ -14,6 +14,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long the handover of votes waits for the count of copies.
 const COUNT_WAIT: Duration = Duration::from_secs(2);
+
+/// How long the leaders that have just taken over from this node get to hear from their voters.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// The stop's grace has ended while the cluster still needed this node.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +32,9 @@ pub(crate) async fn hand_over(control: &ClusterControl, deadline: Instant) -> Re
     if !has_staying_peer(control) || !control.local.consensus.has_quorum() {
         return Ok(());
     }
-    let groups = async { control.health.assess_groups().await.nodes.remove(&control.me).unwrap_or_default() };
-    let Ok(mut health) = timeout_at(deadline, Box::pin(find_needs(check(control), groups))).await else {
+    let groups = || async { control.health.assess_groups().await.nodes.remove(&control.me).unwrap_or_default() };
+    Box::pin(wait_until_settled(groups, deadline)).await;
+    let Ok(mut health) = timeout_at(deadline, Box::pin(find_needs(check(control), groups()))).await else {
         warn!("stopping without knowing whether this node has last copies: counting them takes too long");
         return Ok(());
     };
@@ -52,6 +56,17 @@ pub(crate) async fn hand_over(control: &ClusterControl, deadline: Instant) -> Re
         );
     }
     Ok(())
+}
+
+/// During a change of leader, a group seems to lack its quorum. A vote must not move for that. Takes at most a quarter
+/// of the time that is left.
+async fn wait_until_settled<F: Future<Output = NodeHealth>>(groups: impl Fn() -> F, deadline: Instant) {
+    let settled = async {
+        while groups().await.has_successor {
+            sleep(CHECK_INTERVAL).await;
+        }
+    };
+    timeout(SETTLE_TIME.min(deadline.saturating_duration_since(Instant::now()) / 4), settled).await.ok();
 }
 
 /// The complete check, unless it is slow and the groups alone show that a handover is needed.
@@ -105,6 +120,19 @@ mod tests {
             };
             let health = find_needs(complete, async { NodeHealth { has_successor, ..NodeHealth::default() } }).await;
             assert_eq!((health.has_successor, started.elapsed() < count_time), (has_successor, has_successor));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_need_counts_only_if_it_outlasts_a_change_of_leader() {
+        for (needed_ms, grace_ms, waits_ms) in
+            [(0, 30_000, 0), (500, 30_000, 600), (9_000, 30_000, 2_000), (9_000, 2_000, 500)]
+        {
+            let started = Instant::now();
+            let is_needed = || started.elapsed() < Duration::from_millis(needed_ms);
+            let groups = || async { NodeHealth { has_successor: is_needed(), ..NodeHealth::default() } };
+            wait_until_settled(groups, started + Duration::from_millis(grace_ms)).await;
+            assert_eq!(started.elapsed(), Duration::from_millis(waits_ms));
         }
     }
 }
