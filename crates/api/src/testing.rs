@@ -198,7 +198,12 @@ impl NodeControl for FakeControl {
         locked(&self.behind).clone()
     }
 
-    async fn await_ready(&self, _version: &VersionName, _timeout: Duration) -> Vec<NodeNotReady> {
+    async fn await_ready(
+        &self,
+        _version: &VersionName,
+        _: onrush_catalog::Readiness,
+        _timeout: Duration,
+    ) -> Vec<NodeNotReady> {
         let why = || "it still prepares the version".to_owned();
         locked(&self.behind).iter().map(|node| NodeNotReady { node: *node, why: why() }).collect()
     }

@@ -142,6 +142,15 @@ pub struct AuditQuery {
 /// Lines of the audit log; each is a JSON document.
 pub type AuditStream = Pin<Box<dyn Stream<Item = Result<String, CodedError>> + Send>>;
 
+/// How far a worker gets with a version that is a program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    /// It has seen that a process starts.
+    Startable,
+    /// It has a process, because calls are about to move to the version.
+    Started,
+}
+
 /// Names one version of a function to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VersionName {
@@ -182,7 +191,7 @@ pub trait NodeControl: Send + Sync {
 
     /// Waits until every live node that runs functions can run this version; returns those that cannot when the time
     /// is over.
-    async fn await_ready(&self, version: &VersionName, timeout: Duration) -> Vec<NodeNotReady>;
+    async fn await_ready(&self, version: &VersionName, readiness: Readiness, timeout: Duration) -> Vec<NodeNotReady>;
 
     /// Rotates the key for gossip and secrets on all nodes, and drops the old one.
     ///

@@ -34,7 +34,7 @@ pub use self::{
     command::{Command, Committed, ExpectedAnnotations, Outcome, Proposal},
     control::{
         AuditQuery, AuditStream, ClusterStatus, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeNotReady,
-        NodeStatus, VersionName,
+        NodeStatus, Readiness, VersionName,
     },
     current::CurrentCatalog,
     eras::{ERAS_KEPT, Eras},

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use futures::{Stream, StreamExt, future::join_all, stream::SelectAll};
 use onrush_catalog::{
     AuditQuery, AuditStream, ClusterHealth, ClusterStatus, HealthAge, KeyRotation, LogLineStream, LogQuery,
-    NodeControl, NodeNotReady, VersionName,
+    NodeControl, NodeNotReady, Readiness, VersionName,
 };
 use onrush_proto::control::{ControlClient, LocalNode};
 use onrush_types::{ClusterView, Code, CodedError, NodeId, Revision};
@@ -72,18 +72,15 @@ impl NodeControl for ClusterControl {
         join_all(laggards).await.into_iter().flatten().collect()
     }
 
-    async fn await_ready(&self, version: &VersionName, timeout: Duration) -> Vec<NodeNotReady> {
+    async fn await_ready(&self, version: &VersionName, readiness: Readiness, timeout: Duration) -> Vec<NodeNotReady> {
         let view = self.view.borrow().clone();
         let catalog = self.local.catalog.borrow().clone();
         let workers = view.alive().filter(|node| node.roles.worker && catalog.nodes.contains_key(&node.id));
-        // The node that takes a deploy has tried the start already, but not that of an earlier version.
-        let newest = catalog.functions.get(&version.function).map(|function| &function.latest);
-        let is_earlier = newest.is_some_and(|newest| newest.number != version.number);
         let not_ready = workers.map(|node| node.id).map(|id| async move {
             let ready = if id != self.me {
-                self.peers.await_ready(id, version, timeout).await
-            } else if is_earlier {
-                self.local.await_ready(version, timeout).await
+                self.peers.await_ready(id, version, readiness, timeout).await
+            } else if readiness == Readiness::Started {
+                self.local.await_ready(version, readiness, timeout).await
             } else {
                 self.local.await_prepared(version, timeout).await
             };

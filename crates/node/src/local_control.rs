@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use onrush_api::{Api, AuditLog};
 use onrush_async_calls::CallQueue;
-use onrush_catalog::{AuditQuery, AuditStream, Catalog, LogLineStream, LogQuery, VersionName};
+use onrush_catalog::{AuditQuery, AuditStream, Catalog, LogLineStream, LogQuery, Readiness, VersionName};
 use onrush_catalog_raft::Consensus;
 use onrush_channels::Channels;
 use onrush_clock::ClusterClock;
@@ -109,10 +109,10 @@ impl LocalNode for LocalControl {
         synced.map_or(Revision::default(), |()| reached)
     }
 
-    async fn await_ready(&self, version: &VersionName, timeout: Duration) -> Result<(), String> {
+    async fn await_ready(&self, version: &VersionName, readiness: Readiness, timeout: Duration) -> Result<(), String> {
         let deadline = Instant::now() + timeout;
         self.await_prepared(version, timeout).await?;
-        let started = self.worker.check_start(&version.function, version.number);
+        let started = self.worker.check_start(&version.function, version.number, readiness);
         timeout_at(deadline, started).await.unwrap_or_else(|_| Err("it still starts the program".to_owned()))
     }
 

@@ -148,6 +148,10 @@ impl Prepared for PreparedProgram {
     }
 
     async fn start_one(&self) -> Result<(), PrepareError> {
+        // Its processes may all be busy for a long time.
+        if self.pool.has_calls() && self.pool.can_start() {
+            return Ok(());
+        }
         let is_trial = &self.pool.template.is_trial;
         is_trial.store(true, Ordering::Relaxed);
         let lease = self.pool.acquire(&mut (), false).await;

@@ -6,7 +6,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use onrush_catalog::{AuditQuery, AuditStream, LogLineStream, LogQuery, VersionName};
+use onrush_catalog::{AuditQuery, AuditStream, LogLineStream, LogQuery, Readiness, VersionName};
 use onrush_stats::{DayHistory, NodeReport, RouteQuery, RouteReport};
 use onrush_types::{
     ClusterId, CodedError, FunctionName, InvocationId, LogLine, LogStream, MemberReport, NodeId, Revision,
@@ -47,7 +47,7 @@ pub trait LocalNode: Send + Sync {
     ///
     /// # Errors
     /// The reason why it cannot.
-    async fn await_ready(&self, version: &VersionName, timeout: Duration) -> Result<(), String>;
+    async fn await_ready(&self, version: &VersionName, readiness: Readiness, timeout: Duration) -> Result<(), String>;
 
     /// A function's log on this node.
     fn logs(&self, query: &LogQuery) -> LogLineStream;
@@ -133,10 +133,11 @@ impl node_control_server::NodeControl for ControlService {
         request: Request<wire::AwaitReadyRequest>,
     ) -> Result<Response<wire::AwaitReadyReply>, Status> {
         check_identity(&request, self.cluster, self.me)?;
-        let wire::AwaitReadyRequest { function, version, revision, timeout_ms } = request.into_inner();
+        let wire::AwaitReadyRequest { function, version, revision, timeout_ms, keeps_process } = request.into_inner();
         let function = decode_name(function)?;
         let version = VersionName { function, number: VersionNumber(version), revision: Revision(revision) };
-        let ready = self.node.await_ready(&version, Duration::from_millis(timeout_ms)).await;
+        let readiness = if keeps_process { Readiness::Started } else { Readiness::Startable };
+        let ready = self.node.await_ready(&version, readiness, Duration::from_millis(timeout_ms)).await;
         Ok(Response::new(wire::AwaitReadyReply { not_ready: ready.err() }))
     }
 
@@ -275,12 +276,19 @@ impl ControlClient {
     ///
     /// # Errors
     /// The reason why the node cannot run the version, or that it cannot be reached.
-    pub async fn await_ready(&self, node: NodeId, version: &VersionName, timeout: Duration) -> Result<(), String> {
+    pub async fn await_ready(
+        &self,
+        node: NodeId,
+        version: &VersionName,
+        readiness: Readiness,
+        timeout: Duration,
+    ) -> Result<(), String> {
         let mut request = Request::new(wire::AwaitReadyRequest {
             function: Some(encode_name(&version.function)),
             version: version.number.0,
             revision: version.revision.0,
             timeout_ms: to_millis(timeout),
+            keeps_process: readiness == Readiness::Started,
         });
         request.set_timeout(timeout + RESPONSE_GRACE);
         match self.client(node).map_err(|error| error.why)?.await_ready(request).await {

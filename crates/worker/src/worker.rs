@@ -7,7 +7,7 @@ use std::{
 
 use futures::FutureExt as _;
 use http::{Method, Response};
-use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery};
+use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery, Readiness};
 use onrush_invoke::{
     Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, PermitPeer, Reached,
     Reply, UPGRADE, WorkerTiming, box_future, to_micros_u32,
@@ -202,15 +202,22 @@ impl Worker {
         Ok(())
     }
 
-    /// Tries whether an instance of a version that is ready starts on this node. An earlier version than the newest
-    /// keeps the instance, because an alias is about to return to it.
+    /// Tries whether an instance of a version that is ready starts on this node.
     ///
     /// # Errors
     /// Why it does not.
-    pub async fn check_start(&self, function: &FunctionName, number: VersionNumber) -> Result<(), String> {
+    pub async fn check_start(
+        &self,
+        function: &FunctionName,
+        number: VersionNumber,
+        readiness: Readiness,
+    ) -> Result<(), String> {
         let Some(version) = self.versions.get(function, number) else { return Ok(()) };
         let Some(prepared) = version.prepared() else { return Ok(()) };
-        let started = if self.versions.has_successor(&version) { prepared.start_one() } else { prepared.check_start() };
+        let started = match readiness {
+            Readiness::Startable => prepared.check_start(),
+            Readiness::Started => prepared.start_one(),
+        };
         started.await.map_err(|error| error.to_string())
     }
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use futures::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, stream};
 use onrush_async_calls::CallQueue;
-use onrush_catalog::{AuditQuery, AuditStream, CatalogStore as _, LogLineStream, LogQuery, VersionName};
+use onrush_catalog::{AuditQuery, AuditStream, CatalogStore as _, LogLineStream, LogQuery, Readiness, VersionName};
 use onrush_catalog_raft::Consensus;
 use onrush_clock::ClusterClock;
 use onrush_kv_raft::GroupHost;
@@ -168,7 +168,7 @@ impl LocalNode for RunningNode {
         self.consensus.await_revision(revision, timeout).await
     }
 
-    async fn await_ready(&self, _: &VersionName, _: Duration) -> Result<(), String> {
+    async fn await_ready(&self, _: &VersionName, _: Readiness, _: Duration) -> Result<(), String> {
         Ok(())
     }
 

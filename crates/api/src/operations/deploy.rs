@@ -18,7 +18,9 @@ mod trial; // code is tried before its commit
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use onrush_catalog::{Catalog, Command, Committed, Function, FunctionVersion, Outcome, Proposal, VersionName};
+use onrush_catalog::{
+    Catalog, Command, Committed, Function, FunctionVersion, Outcome, Proposal, Readiness, VersionName,
+};
 use onrush_runtime::Runtime;
 use onrush_types::{Code, FunctionName, FunctionSpec, IsolationLayer, RequestId, Revision, RuntimeKind};
 
@@ -199,7 +201,7 @@ impl Api {
             return Ok(Vec::new());
         }
         let name = VersionName { function: function.clone(), number: *number, revision: *revision };
-        let missing = self.parts.control.await_ready(&name, self.config.ready_timeout).await;
+        let missing = self.parts.control.await_ready(&name, Readiness::Startable, self.config.ready_timeout).await;
         let ids: Vec<_> = missing.iter().map(|missing| missing.node).collect();
         let names = self.node_names(&ids).await?;
         Ok(names.into_iter().zip(missing).map(|(node, missing)| NotReady { node, why: missing.why }).collect())

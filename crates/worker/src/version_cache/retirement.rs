@@ -40,13 +40,6 @@ impl VersionCache {
         }
         self.evicted.add(idle, self.config.prepared_versions);
     }
-
-    /// Whether a newer version of its function has been ready on this node.
-    pub(crate) fn has_successor(&self, version: &CachedVersion) -> bool {
-        let table = self.table.read();
-        let function = table.get(&version.definition.function);
-        function.is_some_and(|function| version.definition.number < function.newest_ready)
-    }
 }
 
 impl FunctionVersions {

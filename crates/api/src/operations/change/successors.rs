@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
-use onrush_catalog::{Catalog, Command, FunctionVersion, Proposal, VersionName};
+use onrush_catalog::{Catalog, Command, FunctionVersion, Proposal, Readiness, VersionName};
 use onrush_types::{Code, FunctionName, Qualifier, RequestId, RouteName};
 
 use crate::{Api, ApiError};
@@ -69,7 +69,7 @@ impl Api {
     async fn start_successor(&self, version: &FunctionVersion) -> Result<(), ApiError> {
         let FunctionVersion { function, number, revision, .. } = version;
         let name = VersionName { function: function.clone(), number: *number, revision: *revision };
-        let not_ready = self.parts.control.await_ready(&name, MAX_START_WAIT).await;
+        let not_ready = self.parts.control.await_ready(&name, Readiness::Started, MAX_START_WAIT).await;
         let nodes = self.parts.control.status().nodes;
         let mut workers = nodes.iter().filter(|node| node.alive && node.roles.worker);
         let is_nowhere_ready = workers.all(|worker| not_ready.iter().any(|it| it.node == worker.id));
