@@ -23,7 +23,7 @@ use onrush_async_calls::CallQueue;
 use onrush_catalog::{
     ArtifactError, ArtifactStore, AuditQuery, AuditStream, ByteStream, CatalogStore as _, ClusterHealth, ClusterStatus,
     Command, Grant, HealthAge, KeyRotation, LogLineStream, LogQuery, NodeControl, NodeHealth, NodeNotReady, NodeStatus,
-    Proposal, VersionName, fake::FakeStore,
+    Proposal, Readiness, VersionName, fake::FakeStore,
 };
 use onrush_channels::{Channels, NoPeers};
 use onrush_invoke::{Invocation, Invoke, InvokeError, Reply, fake::FakeInvoke};
@@ -34,8 +34,8 @@ use onrush_stats::fake::FakeReports;
 use onrush_store_api::ClusterState;
 use onrush_trust::{Fingerprint, Secret, Token, TokenKind, Vault};
 use onrush_types::{
-    ArtifactRef, ClusterVersion, ClusterVersionRange, Code, CodedError, Digest, IsolationLayer, KeyId, Label, LogLine,
-    LogStream, NodeId, RequestId, Revision, VersionNumber,
+    ArtifactRef, ClusterVersion, ClusterVersionRange, Code, CodedError, Digest, FunctionName, FunctionSpec,
+    IsolationLayer, KeyId, Label, LogLine, LogStream, NodeId, RequestId, Revision, VersionNumber,
 };
 use onrush_workflows::Workflows;
 use sha2::Digest as _;
@@ -198,14 +198,13 @@ impl NodeControl for FakeControl {
         locked(&self.behind).clone()
     }
 
-    async fn await_ready(
-        &self,
-        _version: &VersionName,
-        _: onrush_catalog::Readiness,
-        _timeout: Duration,
-    ) -> Vec<NodeNotReady> {
+    async fn await_ready(&self, _version: &VersionName, _: Readiness, _timeout: Duration) -> Vec<NodeNotReady> {
         let why = || "it still prepares the version".to_owned();
         locked(&self.behind).iter().map(|node| NodeNotReady { node: *node, why: why() }).collect()
+    }
+
+    async fn start_upcoming(&self, _: FunctionName, _: VersionNumber, _: FunctionSpec) -> Result<(), String> {
+        Ok(())
     }
 
     async fn rotate_keys(&self) -> Result<KeyRotation, CodedError> {

@@ -5,8 +5,8 @@ use std::{net::SocketAddr, pin::Pin, time::Duration};
 use async_trait::async_trait;
 use futures::Stream;
 use onrush_types::{
-    ClusterId, ClusterVersion, ClusterVersionRange, CodedError, FunctionName, InvocationId, IsolationLayer, KeyId,
-    Label, LogLine, NodeId, Revision, Roles, VersionNumber,
+    ClusterId, ClusterVersion, ClusterVersionRange, CodedError, FunctionName, FunctionSpec, InvocationId,
+    IsolationLayer, KeyId, Label, LogLine, NodeId, Revision, Roles, VersionNumber,
 };
 use serde::Serialize;
 
@@ -192,6 +192,17 @@ pub trait NodeControl: Send + Sync {
     /// Waits until every live node that runs functions can run this version; returns those that cannot when the time
     /// is over.
     async fn await_ready(&self, version: &VersionName, readiness: Readiness, timeout: Duration) -> Vec<NodeNotReady>;
+
+    /// Starts a program on this node that a release is about to commit with this number, for its first calls.
+    ///
+    /// # Errors
+    /// Why it does not start.
+    async fn start_upcoming(
+        &self,
+        function: FunctionName,
+        number: VersionNumber,
+        spec: FunctionSpec,
+    ) -> Result<(), String>;
 
     /// Rotates the key for gossip and secrets on all nodes, and drops the old one.
     ///

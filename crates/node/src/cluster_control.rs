@@ -9,7 +9,7 @@ use onrush_catalog::{
     NodeControl, NodeNotReady, Readiness, VersionName,
 };
 use onrush_proto::control::{ControlClient, LocalNode};
-use onrush_types::{ClusterView, Code, CodedError, NodeId, Revision};
+use onrush_types::{ClusterView, Code, CodedError, FunctionName, FunctionSpec, NodeId, Revision, VersionNumber};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
@@ -87,6 +87,15 @@ impl NodeControl for ClusterControl {
             ready.err().map(|why| NodeNotReady { node: id, why })
         });
         join_all(not_ready).await.into_iter().flatten().collect()
+    }
+
+    async fn start_upcoming(
+        &self,
+        function: FunctionName,
+        number: VersionNumber,
+        spec: FunctionSpec,
+    ) -> Result<(), String> {
+        self.local.worker.start_upcoming(function, number, spec).await
     }
 
     async fn rotate_keys(&self) -> Result<KeyRotation, CodedError> {

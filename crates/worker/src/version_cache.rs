@@ -14,13 +14,13 @@ use onrush_runtime::{Runtime, Usage};
 use onrush_seams::WallClock;
 use onrush_stats::StartFailure;
 use onrush_types::{FunctionName, Revision, VersionNumber};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::built_in::PictureComponent;
 pub(crate) use self::cached_version::CachedVersion;
-use self::eviction::EvictedVersions;
+use self::{eviction::EvictedVersions, upcoming::UpcomingVersion};
 use crate::{config::Config, logs::LogRing, metrics::WorkerMetrics, secrets::SecretSource};
 
 mod built_in; // the picture component
@@ -28,6 +28,7 @@ mod cached_version; // one version, and how far its preparation is
 mod eviction; // which versions go, and when their memory is freed
 mod prepare; // artifact, secrets, runtime
 mod retirement; // replaced versions go soon
+mod upcoming; // versions that start before their commit
 
 /// Maximum number of start failures that a node reports.
 const MAX_REPORTED_FAILURES: usize = 100;
@@ -70,6 +71,7 @@ pub(crate) struct VersionCache {
     /// The catalog's revision when this node started.
     initial_revision: Revision,
     evicted: EvictedVersions,
+    upcoming: Mutex<Vec<UpcomingVersion>>,
 }
 
 impl FunctionVersions {
@@ -107,6 +109,7 @@ impl VersionCache {
             uses: AtomicU64::new(0),
             initial_revision,
             evicted: EvictedVersions::default(),
+            upcoming: Mutex::default(),
         })
     }
 

@@ -16,7 +16,7 @@ use onrush_runtime::{CallLife, Prepared, Runtime};
 use onrush_seams::WallClock;
 use onrush_stats::{CallStats, StartFailure, WorkerLoad};
 use onrush_trust::Vault;
-use onrush_types::{ClusterView, Code, FunctionName, LogStream, NodeId, Origin, VersionNumber};
+use onrush_types::{ClusterView, Code, FunctionName, FunctionSpec, LogStream, NodeId, Origin, VersionNumber};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
@@ -219,6 +219,19 @@ impl Worker {
             Readiness::Started => prepared.start_one(),
         };
         started.await.map_err(|error| error.to_string())
+    }
+
+    /// Starts a program that a release is about to commit with this number. Its first calls get that process.
+    ///
+    /// # Errors
+    /// Why it does not start.
+    pub async fn start_upcoming(
+        &self,
+        function: FunctionName,
+        number: VersionNumber,
+        spec: FunctionSpec,
+    ) -> Result<(), String> {
+        self.versions.start_upcoming(function, number, spec).await.map_err(|error| error.to_string())
     }
 
     /// Some of the versions that this node has tried and cannot run.

@@ -18,15 +18,20 @@ async fn start(settings: &str) -> Option<Cluster> {
     Some(Cluster::start_with(EXE, 1, &format!("process-isolation = \"none\"\n{settings}")).await)
 }
 
-/// Releases a warm server. Each of its processes records its id, and waits while the file `held` exists. It ends if
-/// the file `broken` exists.
+/// Releases a warm server.
 async fn up(cluster: &Cluster, version: u32) -> Output {
+    release(cluster, version, "[function.app]\nwarm = 1").await
+}
+
+/// Releases a manifest that ends with a server. Each of its processes records its id, and waits while the file `held`
+/// exists. It ends if the file `broken` exists.
+async fn release(cluster: &Cluster, version: u32, manifest: &str) -> Output {
     let root = cluster.root().display();
     let command = format!(
         "echo $$ >> {root}/started-{version}; while test -e {root}/held; do sleep 0.05; done; \
          test -e {root}/broken || exec python3 server.py"
     );
-    let manifest = format!("[function.app]\nruntime = 'python'\ncommand = '{command}'\nwarm = 1\n");
+    let manifest = format!("{manifest}\nruntime = 'python'\ncommand = '{command}'\n");
     let server = format!("{SERVER}# version {version}\n");
     let files = [("server.py", server.as_bytes()), ("onrush.toml", manifest.as_bytes())];
     let manifest = write_project(cluster, "app", &files).join("onrush.toml");
@@ -88,6 +93,43 @@ async fn a_replaced_version_ends_soon_and_starts_before_an_alias_returns_to_it()
     cluster.onrush(0, &["alias", "set", "app", "live", "1"]).await.success();
     let started = running(&cluster, 1);
     assert!(started.contains(&ask(&cluster, "app@live").await), "{started:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_route_moves_to_a_newest_version_only_once_that_has_a_process() {
+    let Some(cluster) = start("").await else { return };
+    up(&cluster, 1).await.success();
+    release(&cluster, 2, "[function.other]").await.success();
+    wait_for_processes(&cluster, 2, false).await;
+    let route = ["route", "set", "site", "--path", "/site", "--function"];
+    for name in ["app", "other"] {
+        cluster.onrush(0, &[&route[..], &[name]].concat()).await.success();
+    }
+    let started = running(&cluster, 2);
+    assert!(started.contains(&ask(&cluster, "other").await), "{started:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renamed_server_starts_on_each_worker_before_its_route_moves() {
+    let Some(mut cluster) = start("").await else { return };
+    let second = cluster.join("second").await;
+    cluster.status_until(0, "the second worker", TIMEOUT, |status| status["nodes"][second]["alive"] == true).await;
+    let named = |name: &str| format!("app = 'shop'\n[[route]]\npath = '/site'\nfunction = '{name}'\n[function.{name}]");
+    release(&cluster, 1, &named("old")).await.success();
+    release(&cluster, 2, &named("new")).await.success();
+
+    // No process can start any more.
+    fs::write(cluster.root().join("broken"), "").unwrap();
+    for member in &cluster.members {
+        let call = cluster.http.post(format!("{}/site", member.gateway())).body("result = os.getpid()");
+        let serving = call.send().await.unwrap().text().await.unwrap();
+        assert!(running(&cluster, 2).contains(&serving), "{serving}");
+    }
+    wait::until("one process on each worker", TIMEOUT, async || {
+        let running = running(&cluster, 2);
+        if running.len() == 2 { Ok(()) } else { Err(format!("{running:?}")) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

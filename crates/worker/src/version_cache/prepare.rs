@@ -80,7 +80,10 @@ impl VersionCache {
     }
 
     /// Only the download has a time limit here. The rest waits for a core on a busy node, and the runtimes bound it.
-    async fn run_preparation(self: &Arc<Self>, version: &CachedVersion) -> Result<Arc<dyn Prepared>, InvokeError> {
+    pub(super) async fn run_preparation(
+        self: &Arc<Self>,
+        version: &CachedVersion,
+    ) -> Result<Arc<dyn Prepared>, InvokeError> {
         let definition = &version.definition;
         let kind = definition.spec.runtime;
         let mut runtimes = self.resources.runtimes.iter().zip(&self.parallel);
@@ -107,6 +110,9 @@ impl VersionCache {
         let catalog = self.resources.secrets.catalog.borrow().clone();
         let secrets = self.resources.secrets.decrypt_for(&catalog, definition).map_err(unavailable)?;
         *version.secrets.lock() = Some(secrets.clone());
+        if let Some(prepared) = self.take_upcoming(version) {
+            return Ok(prepared);
+        }
         let artifact = Artifact {
             function: definition.function.clone(),
             version: definition.number,
@@ -180,7 +186,7 @@ fn artifact_error(error: ArtifactError) -> InvokeError {
     unavailable(format!("this node cannot get the artifact of the function: {error}"))
 }
 
-fn prepare_error(error: PrepareError) -> InvokeError {
+pub(super) fn prepare_error(error: PrepareError) -> InvokeError {
     match error {
         PrepareError::Unfit(why) => {
             // The function is at fault, on every node alike, but nothing of it has run.

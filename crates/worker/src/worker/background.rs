@@ -61,6 +61,7 @@ impl Worker {
             self.load_meter.sample_all(&self.versions, clock.advance(), elapsed);
             let catalog = self.catalog.borrow().clone();
             self.versions.retire_replaced(&catalog);
+            self.versions.end_uncommitted();
 
             for version in self.versions.called_versions() {
                 let Some((function, prepared)) = version.function_state.get().zip(version.prepared()) else { continue };

@@ -20,7 +20,7 @@ pub(crate) type ReleaseMigrations = BTreeMap<Label, Migrations>;
 
 impl Api {
     /// Programs can use the release's databases in their trial starts while the result is held.
-    pub(super) fn define_for_trials(
+    pub(in crate::operations) fn define_for_trials(
         &self,
         catalog: &Catalog,
         plan: &ReleasePlan,

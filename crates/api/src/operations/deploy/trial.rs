@@ -39,6 +39,8 @@ pub struct TrialJob {
     pub spec: FunctionSpec,
     /// The databases of a release that is not committed yet.
     pub databases: Vec<Arc<Database>>,
+    /// The number that the version is about to get, if its process is kept for the first calls.
+    pub kept_as: Option<VersionNumber>,
 }
 
 /// What a node has found when it tried a version.
@@ -71,7 +73,12 @@ impl Api {
         progress: &Progress,
     ) -> Result<(), ApiError> {
         self.inspect(deploy, progress).await?;
-        let job = TrialJob { function: deploy.name.clone(), spec: deploy.spec.clone(), databases: databases.to_vec() };
+        let job = TrialJob {
+            function: deploy.name.clone(),
+            spec: deploy.spec.clone(),
+            databases: databases.to_vec(),
+            kept_as: None,
+        };
         if job.spec.has_processes() && Box::pin(self.start_on_workers(deploy, &job, progress)).await? {
             return Ok(());
         }
@@ -94,7 +101,12 @@ impl Api {
         // It must get the current secrets.
         self.catalog(true).await?;
         job.databases.iter().for_each(|database| self.parts.databases.define_uncommitted(database));
-        Box::pin(self.try_version(job, true, &Progress::default())).await
+        let Some(number) = job.kept_as else {
+            return Box::pin(self.try_version(job, true, &Progress::default())).await;
+        };
+        let started = self.parts.control.start_upcoming(job.function.clone(), number, job.spec.clone()).await;
+        let failure = started.err().map(|why| CodedError::new(Code::FunctionFailed, why));
+        Ok(TrialReport { failure, ..TrialReport::default() })
     }
 
     /// The checks that every node can make.

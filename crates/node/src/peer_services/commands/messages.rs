@@ -82,6 +82,7 @@ pub(super) fn encode_trial(job: &TrialJob) -> TrialRequest {
         function: Some((&job.function).into()),
         spec: Some((&job.spec).into()),
         databases: job.databases.iter().map(|database| encode_database(database)).collect(),
+        kept_as: job.kept_as.map(|number| number.0),
     }
 }
 
@@ -91,6 +92,7 @@ pub(super) fn decode_trial(request: TrialRequest) -> Option<TrialJob> {
         function: request.function?.try_into().ok()?,
         spec: request.spec?.try_into().ok()?,
         databases: databases.collect::<Option<_>>()?,
+        kept_as: request.kept_as.map(VersionNumber),
     })
 }
 
