@@ -49,6 +49,12 @@ pub(crate) async fn find_version(wanted: ManagedRuntime) -> Option<ManagedRuntim
     Some(ManagedRuntime { version: Some(number.parse().ok()?), ..wanted })
 }
 
+/// Such as `18.19.0`.
+pub(crate) async fn find_node_version() -> Option<String> {
+    let text = run(ManagedRuntime { language: Language::Node, version: None }, &["--version"]).await?;
+    Some(text.trim().trim_start_matches('v').to_owned())
+}
+
 /// What wheels for the Python that [`find_executable`] finds must fit.
 pub(crate) async fn describe_python(wanted: ManagedRuntime) -> Option<PythonPlatform> {
     let text = run(wanted, &["-I", "-S", "-c", DESCRIBE_PYTHON]).await?;

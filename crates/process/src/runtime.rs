@@ -299,6 +299,10 @@ impl Runtime for ProcessRuntime {
         interpreter::describe_python(wanted).await
     }
 
+    async fn node_version(&self) -> Option<String> {
+        interpreter::find_node_version().await
+    }
+
     async fn shut_down(&self) {
         let mut stopping = JoinSet::new();
         for instance in pools_in_use(&self.pools).iter().flat_map(|pool| pool.close()) {

@@ -224,6 +224,11 @@ pub trait Runtime: Send + Sync {
         None
     }
 
+    /// The full version of the installed Node.js, such as `20.19.2`.
+    async fn node_version(&self) -> Option<String> {
+        None
+    }
+
     /// Sets the nodes to ask for compiled code before compiling. Without this call each node compiles for itself.
     fn use_peers(&self, _peers: Arc<dyn CodePeers>) {}
 

@@ -511,4 +511,12 @@ async fn an_older_interpreter_than_the_project_asks_for_is_refused() {
     shop.assert_refused(Tools::OnlyPip, ".nvmrc asks for Node.js 98").await;
     shop.replace("onrush.toml", "'nodejs'", "'nodejs98.x'");
     shop.assert_refused(Tools::OnlyPip, "older than nodejs98.x").await;
+
+    let platform = shop.cluster.http.get(format!("{}/v1/platform?runtime=nodejs", shop.cluster.members[0].api()));
+    let platform: Value = platform.send().await.unwrap().json().await.unwrap();
+    let version = platform["node_version"].as_str().unwrap();
+    let major = version.split('.').next().unwrap();
+    shop.replace("onrush.toml", "nodejs98.x", &format!("nodejs{major}.x"));
+    shop.write(".nvmrc", &format!("{major}.98"));
+    shop.assert_refused(Tools::OnlyPip, &format!("allow {version} in .nvmrc")).await;
 }

@@ -59,6 +59,7 @@ impl Functions for GrpcService {
             runtime: platform.runtime.map(|runtime| runtime.to_string()).unwrap_or_default(),
             python_version: platform.python.version,
             c_library: platform.python.c_library,
+            node_version: platform.node_version.unwrap_or_default(),
             max_artifact_bytes: platform.max_artifact_bytes,
             level: platform.level.0.into(),
         }))

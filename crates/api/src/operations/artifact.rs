@@ -39,6 +39,7 @@ pub(crate) struct Platform {
     /// The version that serves the requested runtime.
     pub(crate) runtime: Option<ManagedRuntime>,
     pub(crate) python: PythonPlatform,
+    pub(crate) node_version: Option<String>,
     pub(crate) max_artifact_bytes: u64,
     pub(crate) level: ClusterVersion,
 }
@@ -107,12 +108,14 @@ impl Api {
             architecture: onrush_image::host_architecture(),
             runtime: None,
             python: PythonPlatform::default(),
+            node_version: None,
             max_artifact_bytes: self.config.max_artifact,
             level: self.catalog(false).await?.level(),
         };
         if let Some(wanted) = parse::runtime(runtime)?.managed() {
             platform.runtime = Some(self.resolve_runtime(wanted).await?);
             platform.python = self.describe_python(wanted).await?;
+            platform.node_version = self.find_node_version(wanted).await?;
         }
         Ok(platform)
     }

@@ -118,6 +118,17 @@ impl Api {
         }
     }
 
+    /// The full version of the Node.js that serves a runtime; none for other languages, and if it is not known.
+    pub(crate) async fn find_node_version(&self, wanted: ManagedRuntime) -> Result<Option<String>, ApiError> {
+        if wanted.language != Language::Node {
+            return Ok(None);
+        }
+        match self.base_image_of(wanted) {
+            Some((_, name)) => Ok(Box::pin(self.read_node_version(name)).await),
+            None => Ok(self.runtime(RuntimeKind::Process)?.node_version().await),
+        }
+    }
+
     /// Adds the base image to a version with a managed runtime. If there is none, the nodes' interpreter serves it.
     pub(super) async fn add_base_image(&self, deploy: &mut DeployRequest, progress: &Progress) -> Result<(), ApiError> {
         self.add_base_image_of_release(deploy, &mut HashMap::new(), progress).await

@@ -94,6 +94,8 @@ struct Platform {
     python_version: Option<String>,
     /// The C library of that Python, if it is known: `musl`, or such as `glibc 2.36`.
     c_library: Option<String>,
+    /// The full version of the requested Node.js, such as `20.19.2`, if it is known.
+    node_version: Option<String>,
     /// Maximum size of a package or a layer.
     max_artifact_bytes: u64,
     /// The cluster version, which decides the forms of artifacts that nodes accept.
@@ -300,6 +302,7 @@ async fn describe_platform(
         runtime: platform.runtime.map(|runtime| runtime.to_string()),
         python_version: known(platform.python.version),
         c_library: known(platform.python.c_library),
+        node_version: platform.node_version,
         max_artifact_bytes: platform.max_artifact_bytes,
         level: platform.level.0.into(),
     }))

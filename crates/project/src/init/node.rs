@@ -104,7 +104,7 @@ impl<'a> NodePackage<'a> {
 
     /// The runtime with the project's major version, or a note if the project asks for anything else.
     fn choose_runtime(&self) -> (String, Option<String>) {
-        let wanted = NodeRequirement::read(self.directory).map(|requirement| requirement.text);
+        let wanted = NodeRequirement::read(self.directory).into_iter().next().map(|requirement| requirement.text);
         let Some(wanted) = wanted else { return ("nodejs".to_owned(), None) };
 
         let major = wanted.trim_start_matches(['v', '^', '~']).split('.').next().and_then(|it| it.parse::<u8>().ok());

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use onrush_image::{ImageReference, PythonImage, SourceImage, host_architecture};
+use onrush_image::{ImageConfig, ImageReference, PythonImage, SourceImage, host_architecture};
 use onrush_runtime::PythonPlatform;
 use onrush_types::{ArtifactRef, Code, ImageRef, ManagedRuntime};
 use tokio::{
@@ -78,6 +78,14 @@ impl Api {
             known.python = Some(((image.config, runtime), self.read_python(&image, runtime).await?));
         }
         Ok(known.python.as_ref().map(|(_, python)| python.clone()).unwrap_or_default())
+    }
+
+    /// Docker's images of Node.js state their version in a variable.
+    pub(super) async fn read_node_version(&self, name: &str) -> Option<String> {
+        let mut known = self.archived_images.lock(name).await;
+        let image = self.fetch_base_image(name, &mut known).await.ok()?;
+        let config = tokio::fs::read(self.parts.artifacts.open(image.config).await.ok()?).await.ok()?;
+        ImageConfig::parse(&config).ok()?.variable("NODE_VERSION").map(str::to_owned)
     }
 
     async fn fetch_base_image(&self, name: &str, known: &mut KnownImage) -> Result<ImageRef, ApiError> {

@@ -11,7 +11,7 @@ use onrush_project::{
         adapters::Adapter,
         assets::PackedSite,
         inspection, node_modules,
-        node_version::NodeRequirement,
+        node_version::{NodeRequirement, NodeVersion},
         python::{self, PythonPlatform, PythonProject, VersionPin},
     },
 };
@@ -215,7 +215,7 @@ impl FunctionToDeploy {
 
         let platform = describe_platform(context, runtime.managed()).await?;
         if let Ok(ManagedRuntime { language: Language::Node, version: Some(served) }) = platform.runtime.parse() {
-            function.check_node_version(path, served)?;
+            function.check_node_version(path, served, &platform.node_version)?;
         }
         if let Ok(ManagedRuntime { language: Language::Python, version }) = platform.runtime.parse() {
             let project = PythonProject::read(path)?;
@@ -242,14 +242,18 @@ impl FunctionToDeploy {
         Ok(function)
     }
 
-    /// As for Python, a `runtime` with a version takes precedence over the project's own files.
-    fn check_node_version(&self, source: &Path, served: u8) -> Result<(), CliError> {
-        let Some(requirement) = NodeRequirement::find(source) else { return Ok(()) };
-        let Some(named) = self.spec.process.managed.and_then(|runtime| runtime.version) else {
-            return Ok(requirement.check(served)?);
+    /// As for Python, a `runtime` with a version takes precedence over the major version in the project's own files.
+    fn check_node_version(&self, source: &Path, major: u8, full_version: &str) -> Result<(), CliError> {
+        let named = self.spec.process.managed.and_then(|runtime| runtime.version);
+        // The node refuses a `runtime` that is newer than its own.
+        let served = match named.filter(|named| *named > major) {
+            Some(named) => NodeVersion::new(named, ""),
+            None => NodeVersion::new(major, full_version),
         };
-        if let Some(problem) = requirement.describe_lack(named.max(served)) {
-            output::print_note(format_args!("warning: {}: {problem}", self.name));
+        for requirement in NodeRequirement::find(source) {
+            if let Some(problem) = requirement.check(&served, named.is_some())? {
+                output::print_note(format_args!("warning: {}: {problem}", self.name));
+            }
         }
         Ok(())
     }
