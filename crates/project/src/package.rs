@@ -7,6 +7,7 @@ mod entries; // what a directory contributes to its package
 mod file_stamp; // whether a file has changed
 pub mod framework_site; // the static files of a framework's build
 mod ignore_rules; // .gitignore, .onrushignore and .git
+pub mod ignored_output; // files of a build that Git ignores
 pub mod inspection; // what zips, bundles and build contexts contain
 pub(crate) mod next_build; // where a build of Next.js has its parts
 pub mod node_modules; // whether they match the project and its lock

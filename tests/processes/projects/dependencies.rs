@@ -520,3 +520,14 @@ async fn an_older_interpreter_than_the_project_asks_for_is_refused() {
     shop.write(".nvmrc", &format!("{major}.98"));
     shop.assert_refused(Tools::OnlyPip, &format!("allow {version} in .nvmrc")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_package_does_not_lose_the_output_of_its_build_to_git() {
+    let Some(shop) = Fixture::start().await else { return };
+    shop.write("app.py", "def run(*_): return open('dist/a.css').read()");
+    shop.write(".gitignore", "dist");
+    shop.replace("onrush.toml", "handler", "build = 'mkdir -p dist; printf built > dist/a.css'\nhandler");
+    shop.assert_refused(Tools::OnlyPip, "Add the line !/dist to .onrushignore").await;
+    shop.write(".onrushignore", "!/dist");
+    assert_eq!(shop.deploy(Tools::OnlyPip).await, "built");
+}

@@ -9,7 +9,10 @@ use std::{
 
 use onrush_project::{
     manifest::{Manifest, ManifestFunction},
-    package::{assets::IgnoredWebFiles, node_modules, python::BuildEnvironment},
+    package::{
+        adapters::Adapter, assets::IgnoredWebFiles, ignored_output::IgnoredOutput, node_modules,
+        python::BuildEnvironment,
+    },
 };
 use onrush_types::{Code, Label, Language, RuntimeKind};
 
@@ -125,6 +128,20 @@ fn check_modules(manifest: &Manifest, name: &Label, function: &ManifestFunction,
     checked.map_err(|error| format!("{name}: {error}"))
 }
 
+/// None unless the function is a program whose package is a folder. An adapter chooses the files of its framework.
+fn list_ignored_output(manifest: &Manifest, function: &ManifestFunction) -> Option<IgnoredOutput> {
+    let has_adapter =
+        function.environment.get("NODE_OPTIONS").is_some_and(|options| Adapter::find_in(options).is_some());
+    let is_package = function.runtime().kind() == RuntimeKind::Process && function.image.is_none() && !has_adapter;
+    let source = manifest.directory.join(".").join(&function.source);
+    let others = manifest
+        .functions
+        .values()
+        .flat_map(|other| other.assets.iter().map(|assets| &assets.directory).chain([&other.source]));
+    let others = others.map(|path| manifest.directory.join(path));
+    (is_package && source.is_dir()).then(|| IgnoredOutput::list(&source, others.collect()))
+}
+
 /// Builds one function. The output of the build goes to standard error, because standard output is for the result.
 pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &ManifestFunction) -> Result<(), CliError> {
     let Some(command) = &function.build else {
@@ -147,6 +164,7 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
     let code = (function.runtime().kind() != RuntimeKind::Static).then_some(source.as_path());
     let assets = function.assets.as_ref().map(|assets| assets.below(&manifest.directory));
     let ignored = assets.map(|assets| (IgnoredWebFiles::list(&assets, code), assets));
+    let unpackaged = list_ignored_output(manifest, function);
     let mut shell = Command::new("sh");
     let python = add_python_environment(&mut shell, manifest, name, function)?;
     let status = shell
@@ -172,6 +190,7 @@ pub(super) fn build_function(manifest: &Manifest, name: &Label, function: &Manif
     if let Some((before, assets)) = ignored {
         before.check_build(&assets, code)?;
     }
+    unpackaged.map_or(Ok(()), IgnoredOutput::check_build)?;
     // A program or a JavaScript project may be a directory.
     if source.is_file() || (function.runtime().kind() != RuntimeKind::Wasm && source.is_dir()) {
         return Ok(());

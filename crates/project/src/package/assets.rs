@@ -23,6 +23,7 @@ use onrush_assets::{
 use onrush_types::{ArtifactRef, Code, decode_text};
 
 pub use self::build_output::IgnoredWebFiles;
+pub(super) use self::{build_output::is_for_browsers, ignore_files::rule_for};
 use self::{earlier_deploy::EarlierDeploy, ignore_files::SiteWalk};
 use crate::{Note, ProjectError, Report, join_names, local_cache::LocalCache, manifest::AssetFolder};
 

@@ -93,7 +93,7 @@ impl IgnoredWebFiles {
     }
 }
 
-fn is_for_browsers(path: &Path) -> bool {
+pub(in crate::package) fn is_for_browsers(path: &Path) -> bool {
     path.extension().is_some_and(|extension| WEB_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)))
 }
 

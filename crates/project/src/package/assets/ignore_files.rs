@@ -123,6 +123,6 @@ fn has_entry(folder: &Path, name: &str) -> bool {
 }
 
 /// The rule that matches a path in the site.
-pub(super) fn rule_for(path: &str) -> String {
+pub(in crate::package) fn rule_for(path: &str) -> String {
     path.replace('[', "\\[").replace('{', "\\{").replace('}', "\\}")
 }
