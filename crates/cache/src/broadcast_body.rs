@@ -1,7 +1,7 @@
 //! One body that several readers stream while it is still being received.
 //!
 //! One task writes, each reader has its own position. All chunks stay in memory until the last reader is done, so a
-//! slow reader never blocks the writer; the [`MemoryBudget`](crate::memory_budget::MemoryBudget) bounds what that
+//! slow reader never blocks the writer; the [`ByteBudget`](onrush_system::ByteBudget) bounds what that
 //! costs. A body that outgrows the budget has a single reader, and [`BroadcastBody::hand_over`] gives that reader the
 //! rest directly.
 
@@ -17,9 +17,8 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_invoke::{Body, BodyError};
+use onrush_system::ByteLease;
 use tokio::sync::Notify;
-
-use crate::memory_budget::MemoryReservation;
 
 pub(crate) struct BroadcastBody {
     state: Mutex<BroadcastState>,
@@ -32,7 +31,7 @@ pub(crate) struct BroadcastBody {
 struct BroadcastState {
     chunks: Vec<Bytes>,
     end: Option<BodyEnd>,
-    reservation: MemoryReservation,
+    reservation: ByteLease,
     wakers: BTreeMap<u64, Waker>,
     readers: usize,
     next_reader_id: u64,
@@ -48,7 +47,7 @@ enum BodyEnd {
 }
 
 impl BroadcastBody {
-    pub(crate) fn new(chunks: Vec<Bytes>, length: Option<u64>, reservation: MemoryReservation) -> Arc<Self> {
+    pub(crate) fn new(chunks: Vec<Bytes>, length: Option<u64>, reservation: ByteLease) -> Arc<Self> {
         let state =
             BroadcastState { chunks, end: None, reservation, wakers: BTreeMap::new(), readers: 0, next_reader_id: 0 };
         Arc::new(Self { state: Mutex::new(state), length, last_reader_gone: Notify::new() })
@@ -220,11 +219,12 @@ mod tests {
     use http_body_util::BodyExt;
     use onrush_types::Code;
 
+    use onrush_system::ByteBudget;
+
     use super::*;
-    use crate::memory_budget::MemoryBudget;
 
     fn broadcast(budget: u64, length: Option<u64>) -> Arc<BroadcastBody> {
-        BroadcastBody::new(vec![Bytes::from_static(b"a")], length, MemoryBudget::new(budget).try_reserve(1).unwrap())
+        BroadcastBody::new(vec![Bytes::from_static(b"a")], length, ByteBudget::new(budget).try_lease(1).unwrap())
     }
 
     #[tokio::test]

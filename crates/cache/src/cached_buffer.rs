@@ -6,16 +6,14 @@
 use std::{
     ops::Range,
     pin::Pin,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, OnceLock, Weak},
     task::{Context, Poll},
 };
 
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_invoke::{Body, BodyError};
+use onrush_system::{ByteBudget, ByteLease};
 use onrush_types::Code;
 use parking_lot::Mutex;
 
@@ -28,20 +26,21 @@ const COPY_BYTES: usize = 8 << 10;
 pub struct CacheBudget {
     limit: u64,
     /// The buffers that responses refer to.
-    lent: AtomicU64,
+    lent: Arc<ByteBudget>,
     /// Lent buffers that the cache has dropped, and copies.
-    outside: AtomicU64,
+    outside: Arc<ByteBudget>,
 }
 
 impl CacheBudget {
     /// `limit` is in bytes.
     pub fn new(limit: u64) -> Arc<Self> {
-        Arc::new(Self { limit, lent: AtomicU64::new(0), outside: AtomicU64::new(0) })
+        let lent = ByteBudget::named("lent_content", limit / 2);
+        Arc::new(Self { limit, lent, outside: ByteBudget::named("uncached_content", limit) })
     }
 
     /// What the entries may take now, beside `other_bytes`. At least an eighth, so that hot entries always stay.
     pub fn capacity(&self, other_bytes: u64) -> u64 {
-        self.limit.saturating_sub(self.outside.load(Relaxed) + other_bytes).max(self.limit / 8)
+        self.limit.saturating_sub(self.outside.used() + other_bytes).max(self.limit / 8)
     }
 }
 
@@ -78,8 +77,8 @@ impl CachedBuffer {
     /// The range if it can be lent, or else a copy of its start.
     pub fn read(&self, range: Range<usize>) -> Bytes {
         self.lend(range.clone()).unwrap_or_else(|| {
-            let content = Box::from(&self.content[range.start..range.end.min(range.start + COPY_BYTES)]);
-            Bytes::from_owner(CopiedRange::new(content, &self.budget))
+            let copy = Bytes::copy_from_slice(&self.content[range.start..range.end.min(range.start + COPY_BYTES)]);
+            self.budget.outside.charge(copy)
         })
     }
 
@@ -92,18 +91,17 @@ impl CachedBuffer {
     }
 
     fn start_loan(&self) -> Option<Arc<Loan>> {
-        let budget = &self.budget;
-        let add = |lent| (lent <= budget.limit / 2).then_some(lent + self.size() as u64);
-        budget.lent.try_update(Relaxed, Relaxed, add).ok()?;
-        Some(Arc::new(Loan { content: self.content.clone(), budget: Arc::clone(budget), is_evicted: false.into() }))
+        // The last loan may exceed the limit, so that a buffer of any size can be lent.
+        let lent = &self.budget.lent;
+        let lease = (lent.used() <= lent.limit()).then(|| lent.force_lease(self.size() as u64))?;
+        Some(Arc::new(Loan { content: self.content.clone(), _lent: lease, evicted: OnceLock::new() }))
     }
 }
 
 impl Drop for CachedBuffer {
     fn drop(&mut self) {
         if let Some(loan) = self.loan.get_mut().upgrade() {
-            self.budget.outside.fetch_add(self.size() as u64, Relaxed);
-            loan.is_evicted.store(true, Relaxed);
+            loan.evicted.get_or_init(|| self.budget.outside.force_lease(self.size() as u64));
         }
     }
 }
@@ -111,17 +109,8 @@ impl Drop for CachedBuffer {
 /// Counts a buffer once, however many responses refer to it.
 struct Loan {
     content: Bytes,
-    budget: Arc<CacheBudget>,
-    is_evicted: AtomicBool,
-}
-
-impl Drop for Loan {
-    fn drop(&mut self) {
-        self.budget.lent.fetch_sub(self.content.len() as u64, Relaxed);
-        if *self.is_evicted.get_mut() {
-            self.budget.outside.fetch_sub(self.content.len() as u64, Relaxed);
-        }
-    }
+    _lent: ByteLease,
+    evicted: OnceLock<ByteLease>,
 }
 
 struct LentRange {
@@ -132,30 +121,6 @@ struct LentRange {
 impl AsRef<[u8]> for LentRange {
     fn as_ref(&self) -> &[u8] {
         &self.loan.content[self.range.clone()]
-    }
-}
-
-struct CopiedRange {
-    content: Box<[u8]>,
-    budget: Arc<CacheBudget>,
-}
-
-impl CopiedRange {
-    fn new(content: Box<[u8]>, budget: &Arc<CacheBudget>) -> Self {
-        budget.outside.fetch_add(content.len() as u64, Relaxed);
-        Self { content, budget: Arc::clone(budget) }
-    }
-}
-
-impl AsRef<[u8]> for CopiedRange {
-    fn as_ref(&self) -> &[u8] {
-        &self.content
-    }
-}
-
-impl Drop for CopiedRange {
-    fn drop(&mut self) {
-        self.budget.outside.fetch_sub(self.content.len() as u64, Relaxed);
     }
 }
 
@@ -213,7 +178,7 @@ mod tests {
         readers.truncate(1);
         assert_eq!(budget.capacity(0), LIMIT - SIZE as u64);
         drop(readers);
-        assert_eq!((budget.capacity(0), budget.lent.load(Relaxed)), (LIMIT, 0));
+        assert_eq!((budget.capacity(0), budget.lent.used()), (LIMIT, 0));
     }
 
     #[tokio::test]

@@ -23,6 +23,7 @@ use http::{HeaderMap, Method, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
 use onrush_invoke::{CacheOptions, CallStart, SharingKey};
 use onrush_seams::{SystemClock, WallClock};
+use onrush_system::ByteBudget;
 use onrush_types::{FunctionName, Label};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -37,7 +38,6 @@ use crate::{
     cacheability::{ReplyHead, record_date},
     conditional::is_not_modified,
     freshness::{ReceivedReply, ReplyLifetime},
-    memory_budget::MemoryBudget,
     metrics::FunctionCacheMetrics,
     purge::{CacheSubject, EntryName, PurgeWatch, Purges},
 };
@@ -66,7 +66,7 @@ pub type FunctionBody<E> = UnsyncBoxBody<Bytes, E>;
 pub struct FunctionCaches {
     functions: Mutex<HashMap<FunctionName, Weak<FunctionCache>>>,
     bytes: AtomicU64,
-    receiving: Arc<MemoryBudget>,
+    receiving: Arc<ByteBudget>,
     metrics: FunctionCacheMetrics,
     purges: Arc<Purges>,
 }
@@ -76,7 +76,7 @@ pub struct FunctionCache {
     node: Arc<FunctionCaches>,
     function: FunctionName,
     entries: Mutex<EntryTable>,
-    receiving: Arc<MemoryBudget>,
+    receiving: Arc<ByteBudget>,
     /// The request that holds one of these locks is sent, and identical ones wait.
     fetch_locks: Mutex<HashMap<EntryKey, Weak<tokio::sync::Mutex<()>>>>,
 }
@@ -87,7 +87,7 @@ impl FunctionCaches {
         Arc::new(Self {
             functions: Mutex::default(),
             bytes: AtomicU64::new(0),
-            receiving: MemoryBudget::new(NODE_RECEIVING_BYTES),
+            receiving: ByteBudget::named("fetched_replies", NODE_RECEIVING_BYTES),
             metrics: FunctionCacheMetrics::new(),
             purges,
         })
@@ -103,7 +103,7 @@ impl FunctionCaches {
             node: Arc::clone(self),
             function: function.clone(),
             entries: Mutex::default(),
-            receiving: MemoryBudget::new(FUNCTION_BYTES),
+            receiving: ByteBudget::new(FUNCTION_BYTES),
             fetch_locks: Mutex::default(),
         });
         functions.retain(|_, cache| cache.strong_count() > 0);

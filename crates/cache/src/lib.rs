@@ -19,7 +19,6 @@ mod freshness; // age, lifetime and the use of stale replies (pure)
 mod function_cache; // responses to the requests of a function, and those that it stores
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing
-mod memory_budget; // bounds the replies that are being received
 mod metrics;
 mod purge; // drops entries on all nodes
 #[cfg(test)]

@@ -15,6 +15,7 @@ use http::{HeaderMap, HeaderName};
 use moka::{Expiry, policy::EvictionPolicy, sync::Cache};
 use onrush_invoke::{Compression, SharingKey, headers::is_added_header};
 use onrush_seams::Entropy;
+use onrush_system::ByteBudget;
 use tokio::time::Instant;
 
 use crate::{
@@ -22,7 +23,6 @@ use crate::{
     cached_buffer::{CacheBudget, CachedBuffer},
     cached_reply::CachedReply,
     config::Config,
-    memory_budget::MemoryBudget,
     vary::{VaryBy, variant_key},
 };
 
@@ -69,14 +69,14 @@ pub(crate) struct ReplyCache {
     check_after_bytes: u64,
     max_bytes: u64,
     budget: Arc<CacheBudget>,
-    collecting: Arc<MemoryBudget>,
+    collecting: Arc<ByteBudget>,
     /// The weight of [`CacheEntry::Reserved`].
     reserved_bytes: AtomicU64,
     replies: AtomicU64,
 }
 
 impl ReplyCache {
-    pub(crate) fn new(config: &Config, collecting: Arc<MemoryBudget>, entropy: &dyn Entropy) -> Self {
+    pub(crate) fn new(config: &Config, collecting: Arc<ByteBudget>, entropy: &dyn Entropy) -> Self {
         let max_bytes = config.cache_bytes.as_u64();
         let hash_builder = SecretHashBuilder([entropy.next_u64(), entropy.next_u64()]);
         let entries = Cache::builder()

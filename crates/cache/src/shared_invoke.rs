@@ -11,6 +11,7 @@ use onrush_invoke::{
     Reply, SharingKey, SharingOptions, SharingScope, box_future,
 };
 use onrush_seams::{Entropy, OsEntropy, SystemClock, WallClock};
+use onrush_system::ByteBudget;
 use onrush_types::{Code, InvocationId};
 use parking_lot::Mutex;
 use tokio::{
@@ -29,7 +30,6 @@ use crate::{
     config::Config,
     execution::{Execution, LeaderReply, SharedCall},
     flight::{Flight, FlightRole, FlightState, FlightTable},
-    memory_budget::MemoryBudget,
     metrics::CacheMetrics,
     reply_cache::{HitForMiss, ReplyCache},
     shared_reply::{SharedReply, adapt_response, new_response},
@@ -59,7 +59,7 @@ pub(crate) struct CacheContext {
     pub(crate) replies: ReplyCache,
     pub(crate) flights: FlightTable,
     uris: WrittenUris,
-    pub(crate) memory: Arc<MemoryBudget>,
+    pub(crate) memory: Arc<ByteBudget>,
     /// For refreshes and compressed forms.
     refresh_slots: Arc<Semaphore>,
     clock: Arc<dyn WallClock>,
@@ -106,7 +106,7 @@ impl CachingInvoke {
         clock: Arc<dyn WallClock>,
         entropy: Arc<dyn Entropy>,
     ) -> Arc<Self> {
-        let memory = MemoryBudget::new(config.collecting_bytes.as_u64());
+        let memory = ByteBudget::named("collected_replies", config.collecting_bytes.as_u64());
         let context = CacheContext {
             replies: ReplyCache::new(&config, Arc::clone(&memory), &*entropy),
             flights: FlightTable::new(config.executions),

@@ -13,7 +13,7 @@ use onrush_seams::{SystemClock, WallClock};
 use onrush_server::{AnyListener, IncomingBody, Server, ServerSummary, Serving};
 use onrush_stats::CallStats;
 use onrush_store_api::SignedObjects;
-use onrush_system::TurnQueue;
+use onrush_system::{ByteBudget, TurnQueue};
 use onrush_trust::Authenticator;
 use onrush_types::{ClusterView, Limits};
 use tokio::sync::watch;
@@ -29,7 +29,6 @@ use crate::{
     metrics::GatewayMetrics,
     refusal_cache::RefusalCache,
     refusal_shaper::RefusalShaper,
-    request_body::ReadBudget,
     route_updates::RouteUpdates,
     stack::answer_request,
     target::ResolvedTarget,
@@ -79,7 +78,7 @@ pub struct Gateway {
     pub(crate) pictures: Option<Arc<PictureService>>,
     pub(crate) metrics: Arc<GatewayMetrics>,
     pub(crate) call_logger: Arc<CallLogger>,
-    pub(crate) read_budget: ReadBudget,
+    pub(crate) read_budget: Arc<ByteBudget>,
     pub(crate) refusal_cache: RefusalCache,
     pub(crate) refusal_shaper: RefusalShaper,
     /// For files and stored replies, which no worker queues.
@@ -147,7 +146,7 @@ impl Gateway {
             pictures: None,
             metrics: GatewayMetrics::new(),
             call_logger: Arc::new(CallLogger::new(&config)),
-            read_budget: ReadBudget::new(config.reading_bytes),
+            read_budget: ByteBudget::named("request_bodies", config.reading_bytes.as_u64()),
             refusal_cache: RefusalCache::new(config.refusal_memory),
             refusal_shaper: RefusalShaper::new(&config),
             ready_replies: TurnQueue::new(READY_REPLIES_PER_CORE),

@@ -12,33 +12,15 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use bytesize::ByteSize;
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_invoke::{Body, BodyError, Deadline, InvokeError, Reached};
 use onrush_server::{IncomingBody, IncompleteBody};
 use onrush_store_api::verify_body;
 use onrush_types::Code;
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::{Instant, Sleep},
-};
+use tokio::time::{Instant, Sleep};
 
 use crate::{Gateway, signed_url::convert_error};
-
-/// Bounds the memory of bodies that are being read before their calls.
-pub(crate) struct ReadBudget(Semaphore);
-
-impl ReadBudget {
-    pub(crate) fn new(bytes: ByteSize) -> Self {
-        Self(Semaphore::new(usize::try_from(bytes.as_u64()).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS)))
-    }
-
-    /// Reserves this many bytes; `None` if fewer are available.
-    fn try_reserve(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        self.0.try_acquire_many(u32::try_from(bytes).ok()?).ok()
-    }
-}
 
 /// The body of a request, received within its limits.
 pub(crate) struct RequestBody {
@@ -67,8 +49,8 @@ impl RequestBody {
         }
         let timeout = config.body_idle_timeout;
         if let Some(length) = length.filter(|length| *length <= config.whole_body_bytes)
+            && let Some(_lease) = gateway.read_budget.try_lease(length)
             && let Ok(length) = usize::try_from(length)
-            && let Some(_reservation) = gateway.read_budget.try_reserve(length)
         {
             let body = read_body(incoming, length, timeout, deadline).await?.into();
             return Ok(Self { body, upload: UploadState::default() });

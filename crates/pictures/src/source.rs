@@ -7,6 +7,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use moka::sync::Cache;
 use onrush_invoke::{Body, InvokeError};
+use onrush_system::{ByteBudget, ByteLease};
 use onrush_types::{Code, Label};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -17,7 +18,7 @@ use crate::error::{PictureError, Refusal, internal};
 const MAX_SOURCE_BYTES: usize = 64 << 20;
 
 /// For the sources of all namespaces.
-const BUDGET_BYTES: usize = 256 << 20;
+const BUDGET_BYTES: u64 = 256 << 20;
 
 /// How many sources each namespace may hold beyond the budget. With these, readers that have a part of their source
 /// never wait for each other, and slow ones delay only their own namespace.
@@ -54,7 +55,7 @@ impl SourceId {
 
 /// Bounds the memory of the sources on a node.
 pub struct SourceReader {
-    budget: Arc<Semaphore>,
+    budget: Arc<ByteBudget>,
     namespaces: Cache<Label, NamespaceLimits>,
 }
 
@@ -65,10 +66,9 @@ struct NamespaceLimits {
 }
 
 /// Content that counts until its last reference is dropped.
-#[derive(Default)]
 struct CountedContent {
     bytes: Vec<u8>,
-    share: Option<OwnedSemaphorePermit>,
+    share: ByteLease,
     beyond_budget: Option<OwnedSemaphorePermit>,
 }
 
@@ -81,7 +81,7 @@ impl AsRef<[u8]> for CountedContent {
 impl SourceReader {
     /// A node has one.
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { budget: Arc::new(Semaphore::new(BUDGET_BYTES)), namespaces: Cache::new(10_000) })
+        Arc::new(Self { budget: ByteBudget::named("picture_sources", BUDGET_BYTES), namespaces: Cache::new(10_000) })
     }
 
     /// A body that is in memory already is neither copied nor counted. `announced` is its `content-length`.
@@ -110,20 +110,17 @@ impl SourceReader {
         expected: usize,
     ) -> Result<CountedContent, PictureError> {
         // Pages that are not written yet are not resident.
-        let mut content = CountedContent { bytes: Vec::with_capacity(expected), ..CountedContent::default() };
+        let mut content = CountedContent {
+            bytes: Vec::with_capacity(expected),
+            share: self.budget.empty_lease(),
+            beyond_budget: None,
+        };
         while let Some(frame) = body.frame().await {
             let incomplete = |error| InvokeError::interrupted(Code::Unavailable, format!("incomplete source: {error}"));
             let Ok(data) = frame.map_err(incomplete)?.into_data() else { continue };
             check_size(content.bytes.len() + data.len())?;
-            if content.beyond_budget.is_none() {
-                let share = Arc::clone(&self.budget).try_acquire_many_owned(data.len() as u32);
-                match (share, &mut content.share) {
-                    (Ok(share), Some(earlier)) => earlier.merge(share),
-                    (Ok(share), None) => content.share = Some(share),
-                    (Err(_), _) => {
-                        content.beyond_budget = self.limits(namespace).beyond_budget.acquire_owned().await.ok();
-                    }
-                }
+            if content.beyond_budget.is_none() && !content.share.try_grow(data.len() as u64) {
+                content.beyond_budget = self.limits(namespace).beyond_budget.acquire_owned().await.ok();
             }
             content.bytes.extend_from_slice(&data);
         }
@@ -163,7 +160,7 @@ mod tests {
 
     #[tokio::test]
     async fn beyond_the_budget_a_namespace_waits_only_for_its_own_sources() {
-        let reader = SourceReader { budget: Arc::new(Semaphore::new(5)), namespaces: Cache::new(10) };
+        let reader = SourceReader { budget: ByteBudget::new(5), namespaces: Cache::new(10) };
         let [busy, quiet]: [Label; 2] = ["busy", "quiet"].map(|name| name.parse().unwrap());
         let read = |namespace| reader.read(namespace, Body::stream(Body::from("photo")), None).now_or_never();
 

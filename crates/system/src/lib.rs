@@ -1,6 +1,7 @@
 //! The resources of the machine: memory, disk space and CPU time.
 //!
 //! Knows: control groups, `/proc` and file systems. Does not know: what uses the resources.
+mod byte_budget; // limits the memory of many holders together
 mod call_activity; // whether calls compete for the cores
 mod control_group; // the control groups of this process
 mod cores; // how many cores this process may use
@@ -15,6 +16,7 @@ mod sync_dir; // makes the names in a directory durable
 mod turn_queue; // keeps floods of cheap work out of the run queue
 
 pub use self::{
+    byte_budget::{ByteBudget, ByteLease},
     call_activity::{has_busy_calls, set_busy_calls},
     control_group::ControlGroup,
     cores::available_cores,

@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use onrush_system::{ByteBudget, ByteLease};
 use tracing::info;
 use wasmtime::ResourceLimiter;
 
@@ -17,12 +18,10 @@ const DEFAULT_TOTAL: u64 = 256 << 20;
 type ReadMemoryLimit = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// Limits the linear memory of all instances on this node.
-#[derive(Default)]
 pub(crate) struct LinearMemoryBudget {
     /// `None` if the operator has set the limit.
     read_limit: Option<ReadMemoryLimit>,
-    total: AtomicU64,
-    used: AtomicU64,
+    bytes: Arc<ByteBudget>,
     /// How often a memory has grown after it was created.
     pub(crate) growths: AtomicU64,
     /// The instances that share the budget.
@@ -32,47 +31,39 @@ pub(crate) struct LinearMemoryBudget {
 impl LinearMemoryBudget {
     /// A fixed budget in bytes.
     pub(crate) fn fixed(total: u64) -> Arc<Self> {
-        Arc::new(Self { total: AtomicU64::new(total), ..Self::default() })
+        Self::new(total, None)
+    }
+
+    fn new(total: u64, read_limit: Option<ReadMemoryLimit>) -> Arc<Self> {
+        let bytes = ByteBudget::named("instances", total);
+        Arc::new(Self { read_limit, bytes, growths: AtomicU64::new(0), instances: InstanceCount::default() })
     }
 
     /// Half of the memory that this process may use. The other half is for the node itself, which would be killed
     /// together with its guests.
     pub(crate) fn half_of(read_limit: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Arc<Self> {
-        let budget = Self { read_limit: Some(Box::new(read_limit)), ..Self::default() };
+        let budget = Self::new(0, Some(Box::new(read_limit)));
         budget.refresh();
-        Arc::new(budget)
+        budget
     }
 
     /// Applies a changed memory limit. Called periodically.
     pub(crate) fn refresh(&self) {
         if let Some(read_limit) = &self.read_limit {
             let total = read_limit().map_or(DEFAULT_TOTAL, |limit| limit / 2);
-            if self.total.swap(total, Ordering::Relaxed) != total {
+            if self.bytes.set_limit(total) != total {
                 info!(bytes = total, "memory limit of all wasm instances set");
             }
         }
     }
 
     pub(crate) fn used(&self) -> u64 {
-        self.used.load(Ordering::Relaxed)
+        self.bytes.used()
     }
 
     /// Whether at least half of the budget is free, so that instances may be kept that are only likely to be needed.
     pub(crate) fn is_half_free(&self) -> bool {
-        self.used() <= self.total.load(Ordering::Relaxed) / 2
-    }
-
-    fn try_reserve(&self, bytes: u64) -> bool {
-        let before = self.used.fetch_add(bytes, Ordering::Relaxed);
-        let fits = before.saturating_add(bytes) <= self.total.load(Ordering::Relaxed);
-        if !fits {
-            self.used.fetch_sub(bytes, Ordering::Relaxed);
-        }
-        fits
-    }
-
-    fn release(&self, bytes: u64) {
-        self.used.fetch_sub(bytes, Ordering::Relaxed);
+        self.used() <= self.bytes.limit() / 2
     }
 }
 
@@ -89,7 +80,7 @@ pub(crate) enum ReachedLimit {
 /// The limits of one instance, enforced by wasmtime.
 pub(crate) struct InstanceLimits {
     memory: u64,
-    used_memory: u64,
+    used_memory: ByteLease,
     /// The part of `used_memory` that was added to existing memories.
     grown_memory: u64,
     table_elements: usize,
@@ -104,7 +95,7 @@ impl InstanceLimits {
         budget.instances.increment();
         Self {
             memory,
-            used_memory: 0,
+            used_memory: budget.bytes.empty_lease(),
             grown_memory: 0,
             table_elements: config.table_elements,
             core_instances: config.core_instances,
@@ -114,7 +105,7 @@ impl InstanceLimits {
     }
 
     pub(crate) const fn used_memory(&self) -> u64 {
-        self.used_memory
+        self.used_memory.bytes()
     }
 
     pub(crate) const fn grown_memory(&self) -> u64 {
@@ -129,15 +120,14 @@ impl InstanceLimits {
 impl ResourceLimiter for InstanceLimits {
     fn memory_growing(&mut self, current: usize, desired: usize, _: Option<usize>) -> wasmtime::Result<bool> {
         let growth = desired.saturating_sub(current) as u64;
-        if self.used_memory.saturating_add(growth) > self.memory {
+        if self.used_memory().saturating_add(growth) > self.memory {
             self.last_reached = Some(ReachedLimit::FunctionMemory);
             return Ok(false);
         }
-        if !self.budget.try_reserve(growth) {
+        if !self.used_memory.try_grow(growth) {
             self.last_reached = Some(ReachedLimit::NodeMemory);
             return Ok(false);
         }
-        self.used_memory += growth;
         if current > 0 {
             self.grown_memory += growth;
             self.budget.growths.fetch_add(1, Ordering::Relaxed);
@@ -171,7 +161,6 @@ impl ResourceLimiter for InstanceLimits {
 
 impl Drop for InstanceLimits {
     fn drop(&mut self) {
-        self.budget.release(self.used_memory);
         self.budget.instances.decrement();
     }
 }
@@ -213,15 +202,14 @@ mod tests {
             let limit = Arc::clone(&limit);
             move || Some(limit.load(Ordering::Relaxed))
         });
-        assert!(!budget.try_reserve((128 << 20) + 1), "the node needs the other half");
-        assert!(budget.try_reserve(128 << 20));
+        assert!(budget.bytes.try_lease((128 << 20) + 1).is_none(), "the node needs the other half");
+        let _held = budget.bytes.try_lease(64 << 20).unwrap();
         limit.store(64 << 20, Ordering::Relaxed);
         budget.refresh();
-        budget.release(64 << 20);
-        assert!(!budget.try_reserve(1), "more is in use than is allowed now");
+        assert!(budget.bytes.try_lease(1).is_none(), "more is in use than is allowed now");
         limit.store(1 << 30, Ordering::Relaxed);
         budget.refresh();
-        assert!(budget.try_reserve(448 << 20));
-        assert!(LinearMemoryBudget::half_of(|| None).try_reserve(DEFAULT_TOTAL));
+        assert!(budget.bytes.try_lease(448 << 20).is_some());
+        assert_eq!(LinearMemoryBudget::half_of(|| None).bytes.limit(), DEFAULT_TOTAL);
     }
 }

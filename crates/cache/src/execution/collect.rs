@@ -14,12 +14,10 @@ use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_invoke::{Body, BodyError, Deadline};
+use onrush_system::{ByteBudget, ByteLease};
 use onrush_types::Code;
 
-use crate::{
-    broadcast_body::BroadcastBody,
-    memory_budget::{MemoryBudget, MemoryReservation},
-};
+use crate::broadcast_body::BroadcastBody;
 
 /// What could be received of a body without waiting.
 pub(super) enum Collected {
@@ -38,19 +36,19 @@ pub(super) enum Collected {
 pub(super) struct PartialBody {
     chunks: Vec<Bytes>,
     received: u64,
-    reservation: MemoryReservation,
+    reservation: ByteLease,
     rest: Body,
 }
 
 /// Receives as much as is available at once, up to `max_bytes`.
-pub(super) async fn collect_available(body: Body, max_bytes: u64, memory: &Arc<MemoryBudget>) -> Collected {
+pub(super) async fn collect_available(body: Body, max_bytes: u64, memory: &Arc<ByteBudget>) -> Collected {
     if let Some(bytes) = body.as_whole() {
         return if bytes.len() as u64 > max_bytes { Collected::TooLarge(body) } else { Collected::Complete(bytes) };
     }
     if body.size_hint().lower() > max_bytes {
         return Collected::TooLarge(body);
     }
-    let Some(reservation) = memory.try_reserve(0) else { return Collected::OverBudget(body) };
+    let Some(reservation) = memory.try_lease(0) else { return Collected::OverBudget(body) };
     let mut part = PartialBody { chunks: Vec::new(), received: 0, reservation, rest: body };
     poll_fn(move |cx| Poll::Ready(part.poll(cx, max_bytes))).await
 }
@@ -282,7 +280,7 @@ mod tests {
             sender.try_send(Frame::data(Bytes::from_static(chunk.as_bytes()))).unwrap();
         }
         drop(sender);
-        collect_available(body, max_bytes, &MemoryBudget::new(budget)).await
+        collect_available(body, max_bytes, &ByteBudget::new(budget)).await
     }
 
     async fn text(body: Body) -> String {
@@ -297,7 +295,7 @@ mod tests {
         assert_eq!(text(body).await, "abcd");
         let Collected::OverBudget(body) = collect_sent(&["ab", "cd"], 9, 3).await else { panic!() };
         assert_eq!(text(body).await, "abcd");
-        let Collected::TooLarge(body) = collect_available(Body::whole("abcd"), 3, &MemoryBudget::new(9)).await else {
+        let Collected::TooLarge(body) = collect_available(Body::whole("abcd"), 3, &ByteBudget::new(9)).await else {
             panic!()
         };
         assert_eq!(text(body).await, "abcd");
@@ -311,17 +309,17 @@ mod tests {
         trailers.insert("x", http::HeaderValue::from_static("1"));
         sender.try_send(Frame::trailers(trailers.clone())).unwrap();
         drop(sender);
-        let Collected::NotShareable(body) = collect_available(body, 9, &MemoryBudget::new(9)).await else { panic!() };
+        let Collected::NotShareable(body) = collect_available(body, 9, &ByteBudget::new(9)).await else { panic!() };
         assert_eq!(BodyExt::collect(body).await.unwrap().trailers(), Some(&trailers));
     }
 
     #[tokio::test]
     async fn the_rest_is_broadcast_and_its_memory_released() {
-        let budget = MemoryBudget::new(9);
+        let budget = ByteBudget::new(9);
         let (sender, body) = channel_body();
         sender.try_send(Frame::data(Bytes::from_static(b"ab"))).unwrap();
         let Collected::Partial(part) = collect_available(body, 9, &budget).await else { panic!() };
-        assert_eq!(budget.available(), 7);
+        assert_eq!(budget.used(), 2);
         let (target, mut pump) = part.broadcast(None).ok().unwrap();
         let reader = target.subscribe();
         drop(target);
@@ -330,15 +328,15 @@ mod tests {
         let outcome = pump.run(Deadline::after(std::time::Duration::from_secs(1)), 9).await;
         assert!(matches!(outcome, PumpOutcome::Complete(bytes) if bytes == "abc"));
         drop(pump);
-        assert_eq!(budget.available(), 6);
+        assert_eq!(budget.used(), 3);
         assert_eq!(reader.collect().await.unwrap().to_bytes(), "abc");
-        assert_eq!(budget.available(), 9);
+        assert_eq!(budget.used(), 0);
     }
 
     #[tokio::test]
     async fn readers_get_an_error_when_the_pump_is_dropped() {
         let (_sender, body) = channel_body();
-        let Collected::Partial(part) = collect_available(body, 9, &MemoryBudget::new(9)).await else { panic!() };
+        let Collected::Partial(part) = collect_available(body, 9, &ByteBudget::new(9)).await else { panic!() };
         let (target, pump) = part.broadcast(None).ok().unwrap();
         let reader = target.subscribe();
         drop(pump);

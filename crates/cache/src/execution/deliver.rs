@@ -26,6 +26,7 @@ use crate::{
     byte_range::{known_length, wants_range},
     cache_status::CacheStatus,
     cacheability::ReplyHead,
+    cached_buffer::UNTRACKED_BYTES,
     cached_reply::CachedReply,
     flight::FlightState,
     freshness::ReplyLifetime,
@@ -104,7 +105,8 @@ impl Execution {
         // After storing: a call that no longer finds the flight finds the stored reply.
         self.context.flights.remove(&self.flight);
         let cache_status = stored.as_ref().map(|stored| stored.cache_status).unwrap_or_default();
-        let content = stored.and_then(|stored| stored.content).unwrap_or_else(|| self.context.memory.charge(bytes));
+        let charge = || if bytes.len() > UNTRACKED_BYTES { self.context.memory.charge(bytes) } else { bytes };
+        let content = stored.and_then(|stored| stored.content).unwrap_or_else(charge);
         self.publish_reply(pending.to_shared(ReplyContent::Complete(content), &self.call.request, cache_status));
     }
 

@@ -10,21 +10,21 @@ use std::{
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame};
 use http_body_util::BodyExt as _;
+use onrush_system::{ByteBudget, ByteLease};
 
 use super::{FunctionBody, RESPONSE_BYTES};
-use crate::memory_budget::{MemoryBudget, MemoryReservation};
 
 /// The whole content. If it does not fit, has trailers or fails, the error is a body that repeats what was read and
 /// continues with the rest.
 pub(super) async fn receive_body<E: Send + Unpin + 'static>(
     mut body: FunctionBody<E>,
     declared_length: Option<u64>,
-    budgets: [&Arc<MemoryBudget>; 2],
+    budgets: [&Arc<ByteBudget>; 2],
 ) -> Result<Bytes, FunctionBody<E>> {
     if declared_length.is_some_and(|length| length > RESPONSE_BYTES) {
         return Err(body);
     }
-    let mut reservations: Vec<_> = budgets.iter().filter_map(|budget| budget.try_reserve(0)).collect();
+    let mut reservations: Vec<_> = budgets.iter().map(|budget| budget.empty_lease()).collect();
     // A buffer that grows is copied, and takes up to twice its content.
     let mut content = Vec::with_capacity(declared_length.and_then(|length| length.try_into().ok()).unwrap_or(0));
     while let Some(frame) = body.frame().await {
@@ -46,7 +46,7 @@ pub(super) async fn receive_body<E: Send + Unpin + 'static>(
 
 struct ResumedBody<E> {
     received: VecDeque<Result<Frame<Bytes>, E>>,
-    reservations: Vec<MemoryReservation>,
+    reservations: Vec<ByteLease>,
     rest: FunctionBody<E>,
 }
 

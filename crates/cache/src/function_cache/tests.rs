@@ -168,7 +168,7 @@ async fn a_body_that_is_too_large_or_fails_is_passed_on_and_not_stored() {
         let cached = request(Method::GET, &[("cache-control", "only-if-cached")]);
         let answer = origin.cache.fetch(cached, |_| async { Err(()) }).await.unwrap();
         assert_eq!(answer.status(), StatusCode::GATEWAY_TIMEOUT);
-        assert_eq!(origin.cache.node.receiving.available(), NODE_RECEIVING_BYTES);
+        assert_eq!(origin.cache.node.receiving.used(), 0);
     }
 }
 

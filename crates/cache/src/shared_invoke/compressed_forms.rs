@@ -46,7 +46,7 @@ fn start_compression(context: &Arc<CacheContext>, reply: &Arc<CachedReply>, comp
     // The result is collected, and then copied.
     let bytes = 2 * u64::from(reply.weight()) + ENCODER_BYTES;
     let slot = Arc::clone(&context.refresh_slots).try_acquire_owned().ok();
-    let Some(permits) = slot.zip(context.memory.try_reserve(bytes)) else { return reply.end_compression() };
+    let Some(permits) = slot.zip(context.memory.try_lease(bytes)) else { return reply.end_compression() };
     context.replies.make_room_for_readers();
 
     let context = Arc::clone(context);

@@ -1,10 +1,12 @@
 //! Reads the bodies of requests, within a limit for the memory of the large ones.
 
+use std::sync::Arc;
+
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use onrush_invoke::Body;
+use onrush_system::ByteBudget;
 use onrush_types::Code;
-use tokio::sync::Semaphore;
 
 use crate::{MAX_BYTES, SqlError};
 
@@ -14,11 +16,11 @@ const SMALL_BYTES: usize = 64 << 10;
 /// The memory of all larger ones.
 const TOTAL_BYTES: usize = 2 * MAX_BYTES;
 
-pub(super) struct BodyReader(Semaphore);
+pub(super) struct BodyReader(Arc<ByteBudget>);
 
 impl BodyReader {
-    pub(super) const fn new() -> Self {
-        Self(Semaphore::const_new(TOTAL_BYTES))
+    pub(super) fn new() -> Self {
+        Self(ByteBudget::named("sql_requests", TOTAL_BYTES as u64))
     }
 
     /// A large body waits unread until there is memory for all of it, or for the maximum if its length is unknown.
@@ -32,7 +34,7 @@ impl BodyReader {
                 return Err(SqlError::new(Code::TooLarge, format!("the body is larger than {MAX_BYTES} bytes")));
             }
             if length > SMALL_BYTES && reservation.is_none() {
-                reservation = Some(self.0.acquire_many(declared.unwrap_or(MAX_BYTES) as u32).await);
+                reservation = Some(self.0.wait_for_lease(declared.unwrap_or(MAX_BYTES) as u64).await);
             }
             content.reserve_exact(length - content.len());
 

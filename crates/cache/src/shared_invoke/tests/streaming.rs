@@ -51,7 +51,7 @@ async fn a_small_reply_streams_to_all_calls_at_their_own_pace() {
     assert_eq!(read(idle).await.2, "abcdef");
     assert_eq!((function.calls(), function.running(), shared.context.flights.count()), (1, 0, 0));
     drop((leader, late));
-    assert_eq!(shared.context.memory.available(), shared.context.config.collecting_bytes.as_u64());
+    assert_eq!(shared.context.memory.used(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -204,7 +204,7 @@ async fn a_reply_without_readers_that_is_not_stored_is_cancelled() {
         drop(leader.await.unwrap());
         settle().await;
         assert_eq!((function.running(), shared.context.flights.count()), (0, 0), "{length:?}");
-        assert_eq!(shared.context.memory.available(), shared.context.config.collecting_bytes.as_u64());
+        assert_eq!(shared.context.memory.used(), 0);
     }
 }
 
