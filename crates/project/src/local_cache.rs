@@ -2,22 +2,18 @@
 //! entries that were used least recently are deleted. A deploy also works without them.
 
 use std::{
-    cmp::Reverse,
-    fs::{self, File, Metadata},
+    fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
-use ignore::WalkBuilder;
+use onrush_system::list_surplus;
 use onrush_types::{ArtifactRef, Digest};
 use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 
 use crate::find_user_folder;
-
-/// What the smallest file takes on a disk.
-const BLOCK_BYTES: u64 = 4 << 10;
 
 /// A folder with files and folders that can be deleted at any time.
 #[derive(Debug, Clone)]
@@ -85,31 +81,14 @@ impl LocalCache {
 
     /// Deletes the entries beyond the limit, but not the last one that was used.
     pub(crate) fn trim(&self) {
-        let Some(entries) = self.folder.as_ref().and_then(|folder| fs::read_dir(folder).ok()) else { return };
-        let mut files: Vec<_> = entries.flatten().filter_map(|it| Some((it.path(), it.metadata().ok()?))).collect();
-        files.sort_by_cached_key(|(_, metadata)| Reverse(metadata.modified().ok()));
-
-        let mut bytes = 0;
-        for (position, (path, metadata)) in files.iter().enumerate() {
-            bytes += measure_entry(path, metadata);
-            if bytes > self.max_bytes && position > 0 {
-                delete_entry(path, metadata).ok();
-            }
+        for path in self.folder.iter().flat_map(|folder| list_surplus(folder, self.max_bytes, |_| true)) {
+            delete_entry(&path).ok();
         }
     }
 }
 
-fn measure_entry(path: &Path, metadata: &Metadata) -> u64 {
-    let disk_bytes = |metadata: &Metadata| metadata.len().max(BLOCK_BYTES);
-    if !metadata.is_dir() {
-        return disk_bytes(metadata);
-    }
-    let content = WalkBuilder::new(path).standard_filters(false).build().flatten();
-    content.filter_map(|entry| entry.metadata().ok()).map(|metadata| disk_bytes(&metadata)).sum()
-}
-
-fn delete_entry(path: &Path, metadata: &Metadata) -> io::Result<()> {
-    if !metadata.is_dir() {
+fn delete_entry(path: &Path) -> io::Result<()> {
+    if !path.symlink_metadata()?.is_dir() {
         return fs::remove_file(path);
     }
     // Renamed first, so that a partly deleted folder is never used.
@@ -143,6 +122,8 @@ fn write_record(key: Digest, ArtifactRef { digest, size }: ArtifactRef) -> Strin
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use onrush_system::BLOCK_BYTES;
 
     use super::*;
 

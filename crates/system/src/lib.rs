@@ -2,6 +2,7 @@
 //!
 //! Knows: control groups, `/proc` and file systems. Does not know: what uses the resources.
 mod byte_budget; // limits the memory of many holders together
+mod cache_folder; // measures and trims caches on disk
 mod call_activity; // whether calls compete for the cores
 mod control_group; // the control groups of this process
 mod cores; // how many cores this process may use
@@ -17,6 +18,7 @@ mod turn_queue; // keeps floods of cheap work out of the run queue
 
 pub use self::{
     byte_budget::{ByteBudget, ByteLease},
+    cache_folder::{BLOCK_BYTES, list_surplus, measure_folder},
     call_activity::{has_busy_calls, set_busy_calls},
     control_group::ControlGroup,
     cores::available_cores,

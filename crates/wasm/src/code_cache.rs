@@ -20,7 +20,7 @@ use std::{
 };
 
 use onrush_runtime::CompiledFile;
-use onrush_system::{DiskReserve, DiskSpace, sync_dir};
+use onrush_system::{DiskReserve, DiskSpace, list_surplus, sync_dir};
 use onrush_types::Digest;
 use sha2::{Digest as _, Sha256};
 use tracing::{debug, warn};
@@ -146,29 +146,11 @@ impl CodeCache {
         checksum_file.sync_all()?;
         fs::rename(scratch, path)?;
         sync_dir(&self.folder)?;
-        self.evict_oldest(path)
-    }
 
-    /// Removes the least recently used code until the rest fits. Keeps `newest` in any case.
-    fn evict_oldest(&self, newest: &Path) -> io::Result<()> {
-        let mut files = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
-            let entry = entry?;
-            if entry.path().extension().is_some_and(|extension| extension == "cwasm") {
-                let metadata = entry.metadata()?;
-                files.push((metadata.modified()?, metadata.len(), entry.path()));
-            }
-        }
-        files.sort_unstable();
-        let mut total: u64 = files.iter().map(|(_, size, _)| size).sum();
-        for (_, size, path) in files {
-            if total <= self.max_bytes {
-                break;
-            }
-            if path != newest {
-                self.remove(&path);
-                total -= size;
-            }
+        let is_code = |path: &Path| path.extension().is_some_and(|extension| extension == "cwasm");
+        // After a step of the clock, the new code may seem old.
+        for oldest in list_surplus(&self.folder, self.max_bytes, is_code).iter().filter(|oldest| *oldest != path) {
+            self.remove(oldest);
         }
         Ok(())
     }

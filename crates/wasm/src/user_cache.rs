@@ -13,6 +13,7 @@ use std::{
 };
 
 use onrush_runtime::PrepareError;
+use onrush_system::list_surplus;
 use sha2::{Digest as _, Sha256};
 use tokio::{
     task::spawn_blocking,
@@ -121,25 +122,8 @@ impl UserCacheEntry {
 
 /// Also counts and removes what a killed process has left. Other processes may remove files concurrently.
 fn evict_oldest(folder: &Path, max_bytes: u64) -> io::Result<()> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "cwasm" || extension == "new")
-            && let Ok(metadata) = path.metadata()
-        {
-            files.push((metadata.modified()?, metadata.len(), path));
-        }
-    }
-    files.sort_unstable();
-
-    let mut newer_bytes = 0;
-    for (_, size, path) in files.into_iter().rev() {
-        newer_bytes += size;
-        if newer_bytes > max_bytes {
-            remove_if_exists(&path)?;
-        }
-    }
-    Ok(())
+    let is_code = |path: &Path| path.extension().is_some_and(|extension| extension == "cwasm" || extension == "new");
+    list_surplus(folder, max_bytes, is_code).iter().try_for_each(|path| remove_if_exists(path))
 }
 
 #[cfg(test)]
@@ -227,7 +211,7 @@ mod tests {
             fs::write(path, "12345").unwrap();
             File::open(path).unwrap().set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
         }
-        evict_oldest(folder.path(), 10).unwrap();
+        evict_oldest(folder.path(), 2 * onrush_system::BLOCK_BYTES).unwrap();
         assert_eq!(paths.map(|path| path.is_file()), [true, false, false, true, true]);
     }
 }

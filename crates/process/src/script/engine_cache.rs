@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use onrush_system::measure_folder;
 use tempfile::TempDir;
 use tokio::{
     sync::{Mutex, Notify},
@@ -19,9 +20,6 @@ use tracing::warn;
 /// The limit is this, plus a multiple of the script's files. A small script needs 4 MiB.
 const BASE_BYTES: u64 = 32 << 20;
 const BYTES_PER_SOURCE_BYTE: u64 = 8;
-
-/// The least that a file or a folder counts.
-const BLOCK_BYTES: u64 = 4096;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -73,22 +71,6 @@ impl EngineCache {
     }
 }
 
-/// Follows no links, and skips what vanishes meanwhile.
-fn measure_folder(root: &Path) -> u64 {
-    let mut bytes = 0;
-    let mut folders = vec![root.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            let Ok(metadata) = entry.metadata() else { continue };
-            bytes += metadata.len().max(BLOCK_BYTES);
-            if metadata.is_dir() {
-                folders.push(entry.path());
-            }
-        }
-    }
-    bytes
-}
-
 /// The folder itself stays, because sandboxes mount it.
 fn empty_folder(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
@@ -104,6 +86,8 @@ fn empty_folder(folder: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use onrush_system::BLOCK_BYTES;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
