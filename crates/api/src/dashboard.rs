@@ -15,6 +15,7 @@ use futures::{
 };
 use http::{HeaderMap, StatusCode, header};
 use onrush_assets::{accepts_encoding, compress_brotli};
+use onrush_invoke::entity_tags::is_known_to_client;
 use tower_http::compression::CompressionLayer;
 
 /// Only the page's own files and API. Trusted Types make the browser refuse any string as HTML.
@@ -138,8 +139,7 @@ impl StaticFile {
 
     async fn respond(&self, request: HeaderMap, brotli: BrotliContent) -> Response {
         let tag = self.tag();
-        let known = request.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());
-        let is_unchanged = known.is_some_and(|tags| tags == "*" || tags.contains(tag.as_str()));
+        let is_unchanged = is_known_to_client(&request, Some(&tag));
         // Weak, because the compressed forms have the same tag.
         let etag = format!("W/{tag}");
         let headers = [

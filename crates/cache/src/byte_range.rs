@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use onrush_invoke::{Body, BodyError, parse_byte_range};
+use onrush_invoke::{Body, BodyError, entity_tags, parse_byte_range};
 use onrush_types::Code;
 
 /// Whether a request asks for a part of the reply.
@@ -56,12 +56,11 @@ fn read_range(request: &HeaderMap, length: u64) -> Option<Range<u64>> {
     parse_byte_range(only.to_str().ok()?, length)
 }
 
-/// Section 13.1.5: only the exact tag or date holds, so a weak tag never does.
 fn holds_if_range(request: &HeaderMap, reply: &HeaderMap) -> bool {
-    request.get(header::IF_RANGE).is_none_or(|condition| {
-        let is_current = [header::ETAG, header::LAST_MODIFIED].iter().any(|name| reply.get(name) == Some(condition));
-        is_current && !condition.as_bytes().starts_with(b"W/")
-    })
+    entity_tags::holds_if_range(
+        request,
+        [header::ETAG, header::LAST_MODIFIED].map(|name| reply.get(name)?.to_str().ok()),
+    )
 }
 
 fn slice_body(body: Body, range: Range<u64>) -> Body {

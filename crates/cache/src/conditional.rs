@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use http::{HeaderMap, HeaderName, Method, StatusCode, header};
+use onrush_invoke::entity_tags::is_known_to_client;
 
 /// Conditions that the cache evaluates for each client. The function's request goes without them, because its complete
 /// reply serves several clients.
@@ -32,11 +33,7 @@ pub(crate) fn is_not_modified(method: &Method, request: &HeaderMap, status: Stat
         return false;
     }
     if request.contains_key(header::IF_NONE_MATCH) {
-        let Some(tag) = reply.get(header::ETAG).and_then(|tag| tag.to_str().ok()) else {
-            return request.get_all(header::IF_NONE_MATCH).iter().any(|value| value.as_bytes().trim_ascii() == b"*");
-        };
-        let values = request.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
-        return values.into_iter().any(|list| list_matches(list, tag));
+        return is_known_to_client(request, reply.get(header::ETAG).and_then(|tag| tag.to_str().ok()));
     }
     let since = request.get(header::IF_MODIFIED_SINCE).and_then(parse_date);
     // A stored reply has an `Age`. If it does not say when the resource was modified, its own date counts (RFC 9111,
@@ -44,26 +41,6 @@ pub(crate) fn is_not_modified(method: &Method, request: &HeaderMap, status: Stat
     let date = if reply.contains_key(header::AGE) { reply.get(header::DATE) } else { None };
     let modified = reply.get(header::LAST_MODIFIED).or(date).and_then(parse_date);
     matches!((since, modified), (Some(since), Some(modified)) if modified <= since)
-}
-
-/// Weak comparison (RFC 9110, 8.8.3.2). Entity tags can contain commas, so the list cannot simply be split at them.
-fn list_matches(list: &str, tag: &str) -> bool {
-    let opaque = |tag: &str| tag.trim_prefix("W/").to_owned();
-    let wanted = opaque(tag);
-    let mut rest = list.trim();
-    if rest == "*" {
-        return true;
-    }
-    while !rest.is_empty() {
-        let start = rest.trim_prefix("W/");
-        let Some(end) = start.strip_prefix('"').and_then(|inner| inner.find('"')) else { return false };
-        let (candidate, remaining) = start.split_at(end + 2);
-        if candidate == wanted {
-            return true;
-        }
-        rest = remaining.trim_start_matches([' ', '\t', ',']);
-    }
-    false
 }
 
 pub(crate) fn parse_date(value: &http::HeaderValue) -> Option<SystemTime> {

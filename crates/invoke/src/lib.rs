@@ -9,6 +9,7 @@ mod boxed_future;
 mod byte_range; // the header Range
 mod contract; // the traits
 mod deadline;
+pub mod entity_tags; // If-Match, If-None-Match and If-Range
 mod error;
 mod event;
 mod exact_length; // holds a body to its announced length

@@ -6,6 +6,7 @@ use http::{
     HeaderMap, HeaderName,
     header::{IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE},
 };
+use onrush_invoke::entity_tags::{Comparison, EntityTag, TagList, single_field};
 use onrush_kv::{Change, Condition, Conflict, Consistency, Entry, Key, KeyValueStore, StoreError, Write, Written};
 use onrush_types::{Code, StoreName};
 
@@ -58,18 +59,6 @@ pub(crate) enum Evaluation {
     Failed,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum TagList {
-    Any,
-    Tags(Vec<EntityTag>),
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct EntityTag {
-    is_weak: bool,
-    opaque: String,
-}
-
 impl Preconditions {
     /// Nothing may exist under the name: `if-none-match: *`.
     pub fn absent() -> Self {
@@ -110,12 +99,14 @@ impl Preconditions {
     pub(crate) fn evaluate(&self, current: Option<&Validators>) -> Evaluation {
         let modified = current.and_then(|current| current.modified);
         let is_modified_after = |since: Option<SystemTime>| Some(modified? > since?);
-        if self.if_match.as_ref().is_some_and(|tags| !tags.matches(current, Comparison::Strong))
+        let matches =
+            |tags: &TagList, comparison| current.is_some_and(|it| tags.matches(it.tag.as_deref(), comparison));
+        if self.if_match.as_ref().is_some_and(|tags| !matches(tags, Comparison::Strong))
             || is_modified_after(self.unmodified_since) == Some(true)
         {
             return Evaluation::Failed;
         }
-        if self.if_none_match.as_ref().is_some_and(|tags| tags.matches(current, Comparison::Weak))
+        if self.if_none_match.as_ref().is_some_and(|tags| matches(tags, Comparison::Weak))
             || is_modified_after(self.modified_since) == Some(false)
         {
             return Evaluation::NotModified;
@@ -171,81 +162,14 @@ impl Preconditions {
     }
 }
 
-/// Section 8.8.3.2: in a strong comparison, a weak tag matches nothing.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Comparison {
-    Strong,
-    Weak,
-}
-
-impl TagList {
-    fn matches(&self, current: Option<&Validators>, comparison: Comparison) -> bool {
-        let Some(current) = current else { return false };
-        let Self::Tags(tags) = self else { return true };
-        let mut comparable = tags.iter().filter(|tag| !tag.is_weak || comparison == Comparison::Weak);
-        comparable.any(|tag| current.tag.as_ref() == Some(&tag.opaque))
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        if text.trim() == "*" {
-            return Some(Self::Any);
-        }
-        let mut tags = Vec::new();
-        let mut rest = text;
-        loop {
-            rest = rest.trim_start_matches([' ', '\t', ',']);
-            if rest.is_empty() {
-                return (!tags.is_empty()).then_some(Self::Tags(tags));
-            }
-            let (tag, after) = EntityTag::parse_first(rest)?;
-            tags.push(tag);
-            rest = after.trim_start();
-            if !rest.is_empty() && !rest.starts_with(',') {
-                return None;
-            }
-        }
-    }
-}
-
-impl EntityTag {
-    /// The first tag of a list, and the rest. Shells remove quotes, so revisions and digests may lack them. `"*"` is
-    /// refused: it is a mistake for `*`, and as a tag it would let every `if-none-match` pass.
-    fn parse_first(text: &str) -> Option<(Self, &str)> {
-        let strong = text.strip_prefix("W/");
-        let is_weak = strong.is_some();
-        let text = strong.unwrap_or(text);
-        let (opaque, rest) = match text.strip_prefix('"') {
-            Some(quoted) => quoted.split_once('"').filter(|(opaque, _)| *opaque != "*")?,
-            None => {
-                let length = text.bytes().take_while(u8::is_ascii_hexdigit).count();
-                (length > 0).then(|| text.split_at(length))?
-            }
-        };
-        Some((Self { is_weak, opaque: opaque.to_owned() }, rest))
-    }
-}
-
-/// All fields with this name as one list.
 fn read_tags(headers: &HeaderMap, name: &HeaderName) -> Result<Option<TagList>, StoreError> {
-    let fields: Vec<_> = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
-    if fields.is_empty() {
-        return Ok(None);
-    }
-    let text = fields.join(",");
-    let invalid = || bad_request(format!("invalid {name} {text:?}: expected the etag of an earlier response, or *"));
-    TagList::parse(&text).map(Some).ok_or_else(invalid)
+    TagList::read(headers, name)
+        .map_err(|text| bad_request(format!("invalid {name} {text:?}: expected the etag of an earlier response, or *")))
 }
 
 /// Anything but one valid date is ignored, as sections 13.1.3 and 13.1.4 require.
 fn read_date(headers: &HeaderMap, name: &HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(single_field(headers, name)?).ok()
-}
-
-/// The text of a header that the request has exactly once.
-pub(crate) fn single_field<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<&'h str> {
-    let mut fields = headers.get_all(name).iter();
-    let first = fields.next()?;
-    first.to_str().ok().map(str::trim).filter(|_| fields.next().is_none())
 }
 
 #[cfg(test)]

@@ -4,16 +4,20 @@ use std::ops::Range;
 
 use http::{
     HeaderMap, Method, Response, StatusCode,
-    header::{ACCEPT_RANGES, CONTENT_RANGE, ETAG, IF_RANGE, LAST_MODIFIED, RANGE},
+    header::{ACCEPT_RANGES, CONTENT_RANGE, ETAG, LAST_MODIFIED, RANGE},
     request::Parts,
 };
-use onrush_invoke::{Body, parse_byte_range};
+use onrush_invoke::{
+    Body,
+    entity_tags::{self, single_field},
+    parse_byte_range,
+};
 use onrush_kv::StoreError;
 
 use crate::{
     error::precondition_failed,
     object_response::set_header,
-    preconditions::{Evaluation, Preconditions, Validators, single_field},
+    preconditions::{Evaluation, Preconditions, Validators},
 };
 
 /// What a `GET` or `HEAD` returns.
@@ -108,14 +112,8 @@ pub(crate) fn check_list_conditions(headers: &HeaderMap) -> Result<Option<Respon
     })
 }
 
-/// Section 13.1.5: only the exact tag or date holds, so a weak tag never does.
 fn holds_if_range(headers: &HeaderMap, current: &Validators) -> bool {
-    if !headers.contains_key(IF_RANGE) {
-        return true;
-    }
-    single_field(headers, &IF_RANGE).is_some_and(|condition| {
-        [current.entity_tag(), current.last_modified()].iter().flatten().any(|validator| validator == condition)
-    })
+    entity_tags::holds_if_range(headers, [current.entity_tag().as_deref(), current.last_modified().as_deref()])
 }
 
 #[cfg(test)]
