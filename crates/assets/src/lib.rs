@@ -10,6 +10,8 @@ mod compress; // Brotli and gzip
 pub mod credentials; // files that may hold secrets, in sites and in packages
 mod file_invoke; // files for calls that do not come through the gateway
 mod file_response; // encodings, conditions and ranges
+#[cfg(feature = "test-util")]
+pub mod fuzzing; // entry points for fuzzing
 mod hashed_name; // names that a bundler has given (pure)
 mod header_rules; // `_headers`
 mod ignore_list; // what a version leaves out

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use onrush_invoke::{CacheOptions, SharingKey};
 
+pub use crate::purge::fuzzing::{check_purge, purge_seeds};
 use crate::{
     cache_control::CacheControl,
     conditional::is_not_modified,

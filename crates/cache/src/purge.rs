@@ -1,5 +1,7 @@
 //! Purges: dropping entries from all caches of a namespace, on all nodes. A node may drop more than it is asked to,
 //! but never less. The reasons are in `docs/internals/design/gateway.md`.
+#[cfg(feature = "test-util")]
+pub(crate) mod fuzzing; // entry points for fuzzing
 mod history; // recent purges, and how entries are compared with them
 mod journal; // what this node has applied (pure)
 mod replication; // between nodes

@@ -1,6 +1,8 @@
 //! A subscriber as a WebSocket (RFC 6455, without extensions), whose messages become calls of its function.
 
 mod frames; // the wire format
+#[cfg(feature = "test-util")]
+pub mod fuzzing; // entry points for fuzzing
 mod handshake;
 mod messages; // GRIP's WebSocket-over-HTTP events
 mod session; // one connection

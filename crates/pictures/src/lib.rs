@@ -9,6 +9,8 @@ mod component; // the built-in component, and its messages
 mod error;
 mod flights; // concurrent requests share one piece of work
 mod fonts; // a function's fonts, from its static files
+#[cfg(feature = "test-util")]
+pub mod fuzzing; // entry points for fuzzing
 mod host; // the owner of a source: makes each result once
 mod job; // what the service asks of a host
 mod metrics;

@@ -23,6 +23,8 @@ mod shares; // connections by voter (pure)
 pub mod testing;
 mod value_json; // types
 
+#[cfg(feature = "test-util")]
+pub use self::migrations::fuzzing;
 pub use self::{
     cluster::{Database, DatabaseCatalog, NoReport, PoolPeers, RequestRecord, RequestSink},
     databases::{Databases, DatabasesParts},

@@ -4,6 +4,8 @@
 mod execution; // runs one file
 mod folder; // recognizes the tool, and what each file is (pure)
 mod foreign; // the files of other tools (pure)
+#[cfg(feature = "test-util")]
+pub mod fuzzing; // entry points for fuzzing
 mod history; // the tables of records
 mod plan; // which files are applied (pure)
 mod script; // how a file runs (pure)

@@ -10,6 +10,7 @@ mod commands; // catalog commands
 mod harness; // the entry points for libFuzzer
 mod lambda; // requests to the Lambda API
 mod layers;
+mod paths; // redaction
 mod repeat; // short notation for repetitive input
 mod stored; // catalogs and proposals in files, snapshots and backups
 mod targets; // the list of targets

@@ -1,6 +1,8 @@
 //! The list of targets.
 
-use crate::{commands, lambda, layers, repeat::expand_repeats, stored, tokens};
+use onrush_channels::websocket::fuzzing as websocket;
+
+use crate::{commands, lambda, layers, paths, repeat::expand_repeats, stored, tokens};
 
 /// One kind of untrusted input.
 #[derive(Clone, Copy)]
@@ -24,20 +26,26 @@ const fn target(name: &'static str, check: fn(&[u8]), seeds: fn() -> Vec<Vec<u8>
 }
 
 /// Every target. Those with `expand_repeats` accept the notation of `repeat.rs`.
-pub const ALL_TARGETS: [FuzzTarget; 11] = [
+pub const ALL_TARGETS: [FuzzTarget; 17] = [
     target("commands", commands::check, commands::seeds),
     target("gossip", check_gossip, gossip_seeds),
     target("http", |input| check_http(&expand_repeats(input)), http_seeds),
     target("lambda", |input| lambda::check(&expand_repeats(input)), lambda::seeds),
     target("layers", layers::check, layers::seeds),
     target("packages", onrush_process::fuzzing::check_package, onrush_process::fuzzing::package_seeds),
+    target("paths", paths::check, paths::seeds),
     target("peers", |input| check_peer_messages(&expand_repeats(input)), peer_message_seeds),
+    target("pictures", onrush_pictures::fuzzing::check_url, onrush_pictures::fuzzing::url_seeds),
+    target("purges", onrush_cache::fuzzing::check_purge, onrush_cache::fuzzing::purge_seeds),
     target(
         "replies",
         |input| onrush_process::fuzzing::check_reply(&expand_repeats(input)),
         onrush_process::fuzzing::reply_seeds,
     ),
     target("routes", onrush_route_table::fuzzing::check_routes, onrush_route_table::fuzzing::route_seeds),
+    target("sites", onrush_assets::fuzzing::check_site, onrush_assets::fuzzing::site_seeds),
+    target("sockets", check_sockets, socket_seeds),
+    target("sql", |input| onrush_sql::fuzzing::check_script(&expand_repeats(input)), onrush_sql::fuzzing::script_seeds),
     target("stored", stored::check, stored::seeds),
     target("tokens", |input| tokens::check(&expand_repeats(input)), tokens::seeds),
 ];
@@ -113,4 +121,12 @@ fn peer_message_seeds() -> Vec<Vec<u8>> {
         onrush_proto::worker::fuzzing::reply_seeds(),
         onrush_catalog_raft::fuzzing::message_seeds(),
     ])
+}
+
+fn check_sockets(input: &[u8]) {
+    dispatch(input, &[websocket::check_frames, websocket::check_events]);
+}
+
+fn socket_seeds() -> Vec<Vec<u8>> {
+    with_selectors(vec![websocket::frame_seeds(), websocket::event_seeds()])
 }

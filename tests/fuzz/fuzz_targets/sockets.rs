@@ -1,0 +1,3 @@
+//! See `tests/fuzz/src/targets.rs`.
+#![no_main]
+onrush_fuzz::target!("sockets");
