@@ -25,6 +25,7 @@ use crate::{
     signed_url::to_reply_body,
     stack::{failure_response, start_request},
     target::parse_reference,
+    upgrade_offer::{UpgradeOffer, refuse_other_protocols},
 };
 
 const PREFIX: &str = "/async-function/";
@@ -94,7 +95,7 @@ async fn accept_call(
     let inner = path.inner().map_err(|error| InvokeError::refused(Code::BadRequest, error.to_string()))?;
     let uri = FunctionUri::without_prefix(&parts.uri.path().replacen("/async-", "/", 1), inner);
     let options = read_call_options(cluster, token.as_ref(), None, &parts.headers)?;
-    headers::refuse_other_protocols(parts)?;
+    refuse_other_protocols(&parts.method, UpgradeOffer::read(&parts.headers).as_ref())?;
     headers::rewrite_request(parts, uri, client, log.client_address())?;
     let RequestBody { body, upload } =
         RequestBody::read(body, gateway, None, Deadline::after(BODY_TIMEOUT)).await?.verified(&parts.headers)?;

@@ -36,6 +36,7 @@ use crate::{
     refusal_shaper::RefusedCall,
     reply_body::{BufferedBody, ReplyBody, StreamLimit, buffer_available, track_response},
     target::ResolvedTarget,
+    upgrade_offer::UpgradeOffer,
 };
 
 mod async_request; // answers before the call has ended
@@ -55,10 +56,29 @@ pub(crate) struct FunctionCall<'a> {
     pub(crate) function_uri: FunctionUri,
     pub(crate) parts: Parts,
     pub(crate) body: IncomingBody,
+    pub(crate) upgrade: Option<UpgradeOffer>,
     /// `None` for a call by the function's name.
     pub(crate) route: Option<RouteContext<'a>>,
     /// `None` unless the call needs a token of the cluster.
     pub(crate) token: Option<CheckedToken>,
+}
+
+impl<'a> FunctionCall<'a> {
+    pub(crate) fn new(
+        target: ResolvedTarget,
+        function_uri: FunctionUri,
+        parts: Parts,
+        body: IncomingBody,
+        route: Option<RouteContext<'a>>,
+        token: Option<CheckedToken>,
+    ) -> Box<Self> {
+        let upgrade = UpgradeOffer::read(&parts.headers);
+        Box::new(Self { target, function_uri, parts, body, upgrade, route, token })
+    }
+
+    fn wants_websocket(&self) -> bool {
+        self.upgrade.as_ref().is_some_and(UpgradeOffer::is_websocket)
+    }
 }
 
 /// The route of a call, with its filters.

@@ -7,7 +7,13 @@ use onrush_invoke::{FunctionPath, headers::CLIENT_ADDRESS};
 use onrush_route_table::{FunctionUri, fuzzing::check_path};
 use onrush_server::PeerAddress;
 
-use crate::{Config, client_address::resolve_client_address, client_connection::ClientConnection, headers};
+use crate::{
+    Config,
+    client_address::resolve_client_address,
+    client_connection::ClientConnection,
+    headers,
+    upgrade_offer::{UpgradeOffer, refuse_other_protocols},
+};
 
 /// A request line and headers, from an untrusted client and from a trusted proxy. The function sees no headers of the
 /// platform, and only a trusted proxy can set forwarding headers.
@@ -38,7 +44,7 @@ pub fn check_request(bytes: &[u8]) {
         headers::client_timeout(&parts.headers).ok();
         let mut parts = parts.clone();
         let function_uri = FunctionUri::without_prefix("/prefix", PathAndQuery::from_static("/"));
-        if headers::refuse_other_protocols(&parts).is_err()
+        if refuse_other_protocols(&parts.method, UpgradeOffer::read(&parts.headers).as_ref()).is_err()
             || headers::rewrite_request(&mut parts, function_uri, &client, resolved).is_err()
         {
             continue;

@@ -4,8 +4,8 @@
 use std::{net::IpAddr, time::Duration};
 
 use http::{
-    HeaderMap, HeaderName, Method, Uri, Version,
-    header::{HOST, TRANSFER_ENCODING, UPGRADE},
+    HeaderMap, HeaderName, Uri, Version,
+    header::{HOST, TRANSFER_ENCODING},
     request::Parts,
     uri::{Authority, PathAndQuery, Scheme},
 };
@@ -23,33 +23,6 @@ pub(crate) const TIMEOUT: HeaderName = HeaderName::from_static("x-onrush-timeout
 
 fn bad_request(message: impl Into<String>) -> InvokeError {
     InvokeError::refused(Code::BadRequest, message)
-}
-
-/// The protocol that the client wants to upgrade to, if a function can serve it. Offers of other HTTP versions or of
-/// TLS concern the connection itself and may be ignored (RFC 9110, section 7.8): curl and Apache's client send them
-/// with ordinary requests.
-pub(crate) fn upgrade_protocol(headers: &HeaderMap) -> Option<&[u8]> {
-    let offers = headers.get_all(UPGRADE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-    let concerns_connection = |offer: &[u8]| {
-        let name = offer.split(|byte| *byte == b'/').next().unwrap_or_default();
-        [&b""[..], b"h2", b"h2c", b"http", b"tls"].iter().any(|known| name.eq_ignore_ascii_case(known))
-    };
-    offers.map(<[u8]>::trim_ascii).find(|offer| !concerns_connection(offer))
-}
-
-/// Refuses `CONNECT`, and upgrades that the function cannot serve. Only those to WebSockets, because other clients
-/// can use an ordinary reply.
-pub(crate) fn refuse_other_protocols(parts: &Parts) -> Result<(), InvokeError> {
-    if parts.method == Method::CONNECT {
-        return Err(bad_request("the method CONNECT is not supported: the gateway calls functions and is not a proxy"));
-    }
-    if upgrade_protocol(&parts.headers).is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket")) {
-        return Err(bad_request(
-            "upgrades to websocket need a function that is an HTTP server, and a request without a body; use ordinary \
-             requests, streams or server-sent events instead",
-        ));
-    }
-    Ok(())
 }
 
 /// The client's own timeout: `x-onrush-timeout`, in milliseconds (`250`) or with units (`1s 500ms`). It ends only

@@ -31,6 +31,7 @@ mod route_updates; // rebuilds the route table when the catalog changes
 mod signed_url; // objects for requests without a token
 mod stack; // the path of a request, in order
 mod target; // names -> versions
+mod upgrade_offer; // the protocol to which a client wants to change
 mod webhook; // signed requests of other services
 
 pub use onrush_route_table::TicketContext;

@@ -135,8 +135,7 @@ impl MatchedRoute {
         let entry = &*self.entry;
         let filters = &*self.filters;
         let route = Some(RouteContext { entry, filters, reply_context: &mut self.reply_context, admitted });
-        let call =
-            Box::new(FunctionCall { target, function_uri: self.function_uri.clone(), parts, body, route, token });
+        let call = FunctionCall::new(target, self.function_uri.clone(), parts, body, route, token);
         Ok(call_function(gateway, client, call, log).await?)
     }
 

@@ -86,7 +86,7 @@ pub(crate) async fn answer_by_name(
             return track_response(response, in_flight, Some(log));
         }
     };
-    let call = Box::new(FunctionCall { target, function_uri: uri, parts, body, route: None, token });
+    let call = FunctionCall::new(target, uri, parts, body, None, token);
     match call_function(gateway, client, call, &mut log).await {
         Ok(reply) => reply.into_response(gateway, in_flight, log),
         Err(error) => track_response(failure_response(gateway, &error, &mut log), in_flight, Some(log)),

@@ -48,7 +48,7 @@ impl<'a> AsyncRequest<'a> {
         time: CallTime,
         log: &mut CallLogEntry,
     ) -> Result<CallReply, InvokeError> {
-        let FunctionCall { target, function_uri, mut parts, body, mut route, token } = *call;
+        let FunctionCall { target, function_uri, mut parts, body, mut route, token, .. } = *call;
         let options = read_call_options(self.cluster, token.as_ref(), route.as_ref(), &parts.headers)?;
         headers::rewrite_request(&mut parts, function_uri, client, log.client_address())?;
         if let Some(route) = &route {

@@ -14,7 +14,7 @@ use onrush_invoke::{Body, InvokeError, LoadReport, Reached, Reply, box_future, h
 use onrush_route_table::FunctionUri;
 
 use super::{CallTime, FunctionCall};
-use crate::{gateway::Gateway, headers::upgrade_protocol, reply_body::StreamLimit, target::ResolvedTarget};
+use crate::{gateway::Gateway, reply_body::StreamLimit, target::ResolvedTarget};
 
 /// A download shows progress here only once for each block of 1 MiB. The server ends those that stall, by their bytes.
 pub(super) const DOWNLOAD_LIMIT: StreamLimit = StreamLimit::Idle(Duration::from_secs(3_600));
@@ -27,7 +27,7 @@ pub(super) async fn find_file(
 ) -> Result<Option<Reply>, InvokeError> {
     let Some(assets) = &gateway.assets else { return Ok(None) };
     // The code gets upgrades, but an offer such as `h2c` is none.
-    if call.target.assets.is_some() && upgrade_protocol(&call.parts.headers).is_none() {
+    if call.target.assets.is_some() && call.upgrade.is_none() {
         call.parts.headers.remove(UPGRADE);
     }
     let Some(request) = file_request(&call.target, &call.parts, &call.function_uri) else { return Ok(None) };

@@ -31,7 +31,6 @@ use crate::{
     call_log::CallLogEntry,
     client_connection::ClientConnection,
     gateway::Gateway,
-    headers,
     metrics::InFlightRequest,
     reply_body::{BufferedBody, ReplyBody, track_response},
 };
@@ -128,9 +127,7 @@ pub(super) async fn call_and_hold(
 }
 
 fn is_socket_request(call: &FunctionCall<'_>) -> bool {
-    let protocol = headers::upgrade_protocol(&call.parts.headers);
-    let is_websocket = protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket"));
-    is_websocket && call.parts.method == Method::GET && call.body.is_end_stream()
+    call.wants_websocket() && call.parts.method == Method::GET && call.body.is_end_stream()
 }
 
 /// Browsers send the header when they reconnect by themselves. The parameter is for WebSockets and new pages.
@@ -208,6 +205,7 @@ impl SocketRequest {
         let calls = MessageCalls::new(gateway, Arc::clone(&context.invoke), client, call, time, log)?;
         if !call.target.accepts_upgrades {
             call.parts.headers.remove(UPGRADE);
+            call.upgrade = None;
         }
         call.parts.headers.insert(grip::TRANSPORT, HeaderValue::from_static("websocket"));
         Ok(Some(Self { handshake, connection, calls }))

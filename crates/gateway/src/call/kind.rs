@@ -14,8 +14,8 @@ use super::{
     upgrade::UpgradeRequest,
 };
 use crate::{
-    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, headers, picture::PictureCall,
-    reply_body::StreamLimit,
+    call_log::CallLogEntry, client_connection::ClientConnection, gateway::Gateway, picture::PictureCall,
+    reply_body::StreamLimit, upgrade_offer::refuse_other_protocols,
 };
 
 /// How a call is served. A reply of any kind can also subscribe its client to a channel.
@@ -48,7 +48,7 @@ impl<'g> CallKind<'g> {
         if let Some(upgrade) = UpgradeRequest::take_from(call) {
             return Ok(Self::Upgrade(upgrade));
         }
-        headers::refuse_other_protocols(&call.parts)?;
+        refuse_other_protocols(&call.parts.method, call.upgrade.as_ref())?;
         if let Some(request) = AsyncRequest::of(gateway, call) {
             return Ok(Self::Async(request));
         }

@@ -19,7 +19,7 @@ pub(super) fn check_socket_origin(
     log: &CallLogEntry,
 ) -> Result<(), InvokeError> {
     let request = &call.parts.headers;
-    if !headers::upgrade_protocol(request).is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket")) {
+    if !call.wants_websocket() {
         return Ok(());
     }
     // Browsers also repeat the password of HTTP authentication, but never a bearer token.

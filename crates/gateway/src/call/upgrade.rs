@@ -51,8 +51,7 @@ impl UpgradeRequest {
         if !call.target.accepts_upgrades || call.parts.method == Method::CONNECT || !call.body.is_end_stream() {
             return None;
         }
-        let protocol = HeaderValue::from_bytes(headers::upgrade_protocol(&call.parts.headers)?).ok()?;
-        Some(Self { protocol, connection })
+        Some(Self { protocol: call.upgrade.take()?.protocol, connection })
     }
 }
 

@@ -77,33 +77,6 @@ fn a_clients_timeout_is_in_milliseconds_or_has_a_unit() {
 }
 
 #[test]
-fn websockets_and_tunnels_are_refused_and_other_offers_ignored() {
-    let check = |request: http::request::Builder| refuse_other_protocols(&request.body(()).unwrap().into_parts().0);
-    let error = check(Request::get("/").header("upgrade", "websocket")).unwrap_err();
-    assert!(error.message().contains("websocket"));
-    assert!(check(Request::builder().method("CONNECT").uri("h:1")).is_err());
-    for offer in ["H2C", "TLS/1.2", "TLS/1.2, HTTP/1.1", "echo", ""] {
-        assert!(check(Request::get("/").header("upgrade", offer)).is_ok(), "{offer}");
-    }
-    assert!(check(Request::options("/")).is_ok());
-}
-
-#[test]
-fn an_upgrade_that_concerns_the_connection_itself_is_ignored() {
-    for (lines, expected) in [
-        (&["websocket"][..], Some("websocket")),
-        (&["h2c, WebSocket ,x"], Some("WebSocket")),
-        (&["TLS/1.3", "http/2.0", "echo/1"], Some("echo/1")),
-        (&["TLS/1.2, h2,,h2c"], None),
-        (&[], None),
-    ] {
-        let request = lines.iter().fold(Request::get("/"), |request, line| request.header("upgrade", *line));
-        let headers = request.body(()).unwrap().into_parts().0.headers;
-        assert_eq!(upgrade_protocol(&headers), expected.map(str::as_bytes), "{lines:?}");
-    }
-}
-
-#[test]
 fn a_request_that_was_addressed_for_the_cache_reaches_the_function_unchanged() {
     let peer = onrush_server::PeerAddress("192.0.2.7:1".parse().unwrap());
     let client = ClientConnection::without_gateway(&crate::Config::default(), peer);
