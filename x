@@ -61,6 +61,7 @@ help() {
                                           real nodes with process, network, disk and clock faults; needs root
                       nodes links [CASE... | --list] [--binary FILE] [--jobs N]
                                           one broken link at a time, between each pair of roles; needs root
+                      long                the tests that `./x test` leaves out, because each takes minutes
                       workers [BINARY]    3 -> 30 -> 3 nodes, ten times; the workers vanish with their disks
                       routes [--binary FILE] [--server NAME] [--requests N] [--seed N]
                                           requests that try to get past the filters of routes, to real servers
@@ -229,6 +230,7 @@ chaos() {
       [[ " $* " =~ \ (--binary|--list|--help|-h)\  ]] || cargo build --release --locked -p onrush
       exec python3 -B "$root/tests/links/run.py" --binary "$target/release/onrush" --logs "$target/chaos/links" "${@:2}"
       ;;
+    long) setup_lints; exec "$root/scripts/gate.sh" long ;;
     workers)
       (($#)) || cargo build --release --locked -p onrush
       OPTIMISED_ONRUSH=$(realpath "${1:-$target/release/onrush}") \

@@ -2,6 +2,7 @@
 # All checks of CI; run by `./x test` after it has installed the tools. A failed step does not stop the later ones.
 # The last line is: N passed, N failed, N skipped. Each test counts, and each step that has none counts as one.
 # Above it are the times of the steps and of the slowest tests.
+# With the argument `long`, as from `./x chaos long`, it runs only the tests that CI leaves out.
 #
 # Skips are listed before that line. With CI=true, a skip for a missing tool is a failure; a skip for something that no
 # package provides is not. Checks report skips with scripts/lib/skip.sh, tests with tests/src/skip.rs.
@@ -30,6 +31,15 @@ declare -rA COMMAND_PACKAGES=(
   [chromium]="chromium fonts-dejavu-core" [npm]=npm [promtool]=prometheus [shellcheck]=shellcheck
   [systemd-analyze]=systemd
 )
+
+# They compile other languages' toolchains and codecs, or repeat a test of the gate for another language, tool or seed.
+readonly LONG_TESTS='package(=onrush) & (
+  test(/^templates::(a_function_in_(c|python)|the_tests_of_the_wstd_template_pass)$/)
+  | test(/^applications::links_and_votes_in_(node_js|rust)_/)
+  | test(/^projects::dependencies::a_project_of_(pipenv|poetry)_/)
+  | test(=image_service::the_service_agrees_with_pillow_and_reports_a_full_quota)
+  | test(=invoke::a_gibibyte_is_streamed_without_buffering_it)
+) | package(=onrush-dst) & test(/^a_cluster_keeps_its_guarantees_/)'
 
 idle_group=
 trap 'end_steps; [[ -z $idle_group ]] || kill -- "-$idle_group" 2>/dev/null || true' EXIT
@@ -72,10 +82,12 @@ install_all_packages() {
   (need_packages "to run the tests" "${packages[@]}") || true
 }
 
+# run_tests FILTER: without nextest, all tests run.
 run_tests() {
   if cargo nextest --version >/dev/null 2>&1; then
     # Most tests wait for most of their time. .config/nextest.toml limits those that compute.
-    cargo nextest run --workspace --locked --no-fail-fast --test-threads "${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}"
+    cargo nextest run --workspace --locked --no-fail-fast --filterset "$1" \
+      --test-threads "${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}"
   else
     cargo test --workspace --locked --no-fail-fast --lib --bins --tests
   fi
@@ -121,12 +133,18 @@ step "Deno" use_venv deno tests/programs/deno.txt
 deno_dir=$(venv_path deno tests/programs/deno.txt)
 if [[ -f $deno_dir/complete ]]; then export ONRUSH_DENO=$deno_dir/bin/deno; fi
 
+if [[ ${1:-} == long ]]; then
+  step "long tests" run_tests "$LONG_TESTS"
+  report_steps
+  exit
+fi
+
 # In a process group of its own, so that an interrupted run can end it.
 set -m
 prepare_when_idle </dev/null >/dev/null 2>&1 &
 idle_group=$!
 set +m
-step "tests" run_tests
+step "tests" run_tests "not ($LONG_TESTS)"
 
 # The nodes of the checks share compiled code with those of the tests (tests/src/shortcuts.rs).
 export ONRUSH_CODE_CACHE

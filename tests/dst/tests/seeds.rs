@@ -1,4 +1,4 @@
-//! Runs a few seeds with every build. `./x chaos seeds` runs thousands.
+//! `./x test` runs one seed of each kind twice, `./x chaos long` eight, and `./x chaos seeds` thousands.
 #![allow(missing_docs, clippy::unwrap_used, reason = "tests; clippy exempts only the bodies of test functions")]
 
 use std::process::{Command, Output};
