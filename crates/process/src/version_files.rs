@@ -153,8 +153,9 @@ impl UnpackFolder {
     /// Deletes what no version has used for this long.
     pub(crate) fn delete_unused(&self, unused_for: Duration) {
         for packages in [&self.packages, &self.writable_packages] {
-            drop(packages.joined.take_unused(unused_for));
-            drop(packages.zips.take_unused(unused_for));
+            // A joined copy uses its parts, which must not wait as long again after it has gone.
+            let has_freed_parts = !packages.joined.take_unused(unused_for).is_empty();
+            drop(packages.zips.take_unused(if has_freed_parts { Duration::ZERO } else { unused_for }));
         }
         let layers = self.layers.take_unused(unused_for);
         if !layers.is_empty() {
