@@ -32,7 +32,7 @@ pub(crate) struct UnfinishedHandover(Vec<String>);
 #[derive(Default)]
 struct Needs {
     health: NodeHealth,
-    /// A group is about to have a leader again. Until then, nobody knows whether another node could take over.
+    /// A group has no leader, but a majority of its voters respond. `health.has_successor` is not reliable then.
     is_electing: bool,
 }
 
