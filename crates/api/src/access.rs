@@ -177,7 +177,7 @@ impl Api {
             }
         })?;
         audit::set_principal(principal.to_string());
-        self.parts.authenticator.check_rate(&catalog, &principal)?;
+        self.parts.authenticator.check_rate(&principal)?;
         Ok(Caller::Client { principal, credentials: text.into() })
     }
 

@@ -10,7 +10,6 @@ mod filter; // one file per filter, and the trait that they implement
 mod filter_docs; // `onrush filter list` and docs/reference/filters.md
 mod filter_request; // a request as filters see it
 mod gateway_count; // among which limits are divided
-mod gcra_table; // the bounded state of per-caller rate limits
 mod origin_policy; // CORS outside of routes
 mod parameter_types; // durations, networks, header names, lists and scopes in manifests
 mod problem; // validation errors

@@ -54,7 +54,7 @@ pub(crate) fn authenticate(cluster: &ClusterContext, headers: &HeaderMap) -> Res
     };
     let catalog = cluster.catalog.borrow();
     let principal = authenticator.authenticate(&catalog, token, cluster.clock.latest_ms()).map_err(to_invoke_error)?;
-    authenticator.check_rate(&catalog, &principal).map_err(to_invoke_error)?;
+    authenticator.check_rate(&principal).map_err(to_invoke_error)?;
     Ok(Some(principal))
 }
 

@@ -9,6 +9,7 @@ mod cores; // how many cores this process may use
 mod cpu_time; // the CPU time of a thread or process
 mod deferred_work; // runs work when its thread is idle
 mod disk_reserve; // keeps bytes and inodes free for Raft
+mod gcra_table; // rate limits, with a bounded state for each caller
 mod log_limit; // keeps repeated log lines from filling the disk
 mod memory_limit; // how much memory this process may use
 mod open_files; // the limit of open files; keeps some free for Raft
@@ -25,6 +26,7 @@ pub use self::{
     cpu_time::{process_cpu_time, thread_cpu_time},
     deferred_work::{defer, run_with_deferred},
     disk_reserve::{DiskLevel, DiskReserve, DiskSpace, Inodes},
+    gcra_table::{GcraTable, RateQuota},
     log_limit::LogLimit,
     memory_limit::{MemoryHeadroom, MemoryLimit},
     open_files::{OpenFiles, open_file_limit, raise_open_file_limit},

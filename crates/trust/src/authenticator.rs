@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use onrush_catalog::{Catalog, TokenRecord};
 use onrush_types::{Code, Label, Permission};
 
-use crate::{AuthError, OidcIssuer, Token, TokenKind, oidc::OidcUser, rate_limit::TokenRateLimits};
+use crate::{AuthError, OidcIssuer, Token, TokenKind, oidc::OidcUser, rate_limit::ClientRates};
 
 /// The prefix of cluster tokens of every kind.
 const CLUSTER_TOKEN_PREFIX: &str = "onrush-";
@@ -24,7 +24,7 @@ pub fn extract_token(credentials: &str) -> Option<Cow<'_, str>> {
 /// Authenticates clients by cluster tokens and, if configured, by tokens of an identity provider.
 #[derive(Default)]
 pub struct Authenticator {
-    rate_limits: TokenRateLimits,
+    rate_limits: ClientRates,
     issuer: Option<Arc<OidcIssuer>>,
 }
 
@@ -41,7 +41,7 @@ enum Identity {
 impl Authenticator {
     /// Accepts tokens of this identity provider besides the cluster's own.
     pub fn new(issuer: Option<Arc<OidcIssuer>>) -> Self {
-        Self { rate_limits: TokenRateLimits::default(), issuer }
+        Self { rate_limits: ClientRates::default(), issuer }
     }
 
     /// Verifies a token, without the scheme `Bearer`.
@@ -64,13 +64,14 @@ impl Authenticator {
     ///
     /// # Errors
     /// The client has exceeded its rate on this node.
-    pub fn check_rate(&self, catalog: &Catalog, principal: &Principal) -> Result<(), AuthError> {
+    pub fn check_rate(&self, principal: &Principal) -> Result<(), AuthError> {
         let token = match &principal.0 {
             Identity::ClusterToken(token) => token,
             Identity::OidcUser(user) => return self.issuer.as_ref().map_or(Ok(()), |issuer| issuer.check_rate(user)),
         };
         let Some(rate) = token.rate else { return Ok(()) };
-        self.rate_limits.check(catalog, token, rate).map_err(|wait| {
+        // The time distinguishes the token from a revoked one of the same name.
+        self.rate_limits.check((&token.name, token.created_ms), rate).map_err(|wait| {
             let why = format!("too many requests: the token {} allows {rate} on each node", token.name);
             AuthError { code: Code::RateLimited, why, claimed_identity: None, retry_after: Some(wait) }
         })

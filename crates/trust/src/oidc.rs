@@ -24,7 +24,7 @@ use self::{claims::Claims, unknown_keys::UnknownKeys};
 use crate::{
     AuthError, TrustError,
     json_fetcher::{DocumentUrl, JsonFetcher},
-    rate_limit::UserRateLimits,
+    rate_limit::ClientRates,
 };
 
 /// How far the clocks of the provider and of this node may differ.
@@ -101,7 +101,7 @@ pub struct OidcIssuer {
     fetch_wanted: Notify,
     unknown_keys: Mutex<UnknownKeys>,
     verified: Mutex<HashMap<TokenHash, VerifiedToken>>,
-    rate_limits: Option<UserRateLimits>,
+    rate_limits: Option<(Rate, ClientRates)>,
 }
 
 /// The sha256 of a token.
@@ -167,7 +167,7 @@ impl OidcIssuer {
             fetch_wanted: Notify::new(),
             unknown_keys: Mutex::default(),
             verified: Mutex::default(),
-            rate_limits: config.rate.map(UserRateLimits::new),
+            rate_limits: config.rate.map(|rate| (rate, ClientRates::default())),
             config,
         }))
     }
@@ -185,9 +185,6 @@ impl OidcIssuer {
             let Some(fetched) = fetched else { return };
             let is_successful = fetched.is_ok();
             self.store_keys(fetched);
-            if let Some(rate_limits) = &self.rate_limits {
-                rate_limits.remove_unused();
-            }
             let pause = async {
                 tokio::time::sleep(MIN_FETCH_INTERVAL).await;
                 if is_successful {
@@ -302,9 +299,9 @@ impl OidcIssuer {
 
     /// Counts a request against the user's rate.
     pub(crate) fn check_rate(&self, user: &OidcUser) -> Result<(), AuthError> {
-        let Some(rate_limits) = &self.rate_limits else { return Ok(()) };
-        rate_limits.check(&user.name).map_err(|wait| {
-            let why = format!("too many requests: {} is allowed {} on each node", user.name, rate_limits.rate);
+        let Some((rate, rate_limits)) = &self.rate_limits else { return Ok(()) };
+        rate_limits.check(&user.name, *rate).map_err(|wait| {
+            let why = format!("too many requests: {} is allowed {rate} on each node", user.name);
             AuthError { code: Code::RateLimited, why, claimed_identity: None, retry_after: Some(wait) }
         })
     }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use onrush_invoke::InvokeError;
+use onrush_system::{GcraTable, RateQuota};
 use onrush_types::{Code, Rate};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -15,7 +16,6 @@ use super::{FieldError, Filter, FilterParameter};
 use crate::{
     FilterRequest, GatewayCount,
     caller_key::{CallerId, CountBy, KeyHasher},
-    gcra_table::{GcraTable, Quota},
     parameter_types::FilterScope,
 };
 
@@ -139,7 +139,7 @@ impl RateLimit {
     pub(crate) fn check(&self, passing: &FilterRequest<'_>, caller: Option<CallerId>) -> Result<(), InvokeError> {
         let gateways = self.sharing_gateways();
         let burst = self.burst.get().div_ceil(gateways);
-        let quota = Quota::new(self.settings.rate.interval().saturating_mul(gateways), burst);
+        let quota = RateQuota::new(self.settings.rate.interval().saturating_mul(gateways), burst);
         let now = self.started.elapsed();
         let outcome = match &self.state {
             LimiterState::Shared(arrival_time) => {

@@ -16,6 +16,7 @@ use std::{
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use onrush_invoke::InvokeError;
+use onrush_system::{GcraTable, RateQuota};
 use onrush_types::{Code, Rate};
 use serde::Deserialize;
 
@@ -32,7 +33,6 @@ use super::{FieldError, Filter, FilterParameter};
 use crate::{
     FilterRejection, GatewayCount,
     caller_key::{CountBy, KeyHasher},
-    gcra_table::{GcraTable, Quota},
     parameter_types::PositiveDuration,
 };
 
@@ -269,7 +269,7 @@ impl WaitingRoom {
     fn check_address(&self, request: &RoomRequest<'_>) -> Result<(), InvokeError> {
         let Some((rate, hasher, table)) = &self.tickets_per_ip else { return Ok(()) };
         let key = hasher.caller_key(&CountBy::Ip, request.client, request.headers, None);
-        let quota = Quota::new(rate.interval(), rate.burst().get());
+        let quota = RateQuota::new(rate.interval(), rate.burst().get());
         table.admit(key, quota, Duration::from_millis(request.now_ms)).map_err(|wait| {
             let message = format!(
                 "this address has asked for more than {rate} tickets (filter waiting-room); keep cookies, and try later"

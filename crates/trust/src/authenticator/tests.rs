@@ -47,15 +47,15 @@ fn each_token_has_its_own_rate_also_if_it_reuses_a_name() {
     let (catalog, token) = create_token("ci", Some("3/h"));
     let authenticator = Authenticator::default();
     let principal = authenticator.authenticate(&catalog, &token.to_text(), 0).unwrap();
-    authenticator.check_rate(&catalog, &principal).unwrap();
-    let refused = authenticator.check_rate(&catalog, &principal).unwrap_err();
+    authenticator.check_rate(&principal).unwrap();
+    let refused = authenticator.check_rate(&principal).unwrap_err();
     assert!(refused.code == Code::RateLimited && refused.why.contains("token ci") && refused.why.contains("3/h"));
     let wait = refused.retry_after.unwrap().as_secs();
     assert!((1_100..=1_200).contains(&wait), "{wait}");
 
     let record = TokenRecord::clone(catalog.tokens.values().next().unwrap());
     let principal = |record| Principal(Identity::ClusterToken(Arc::new(record)));
-    authenticator.check_rate(&catalog, &principal(TokenRecord { created_ms: 7, ..record.clone() })).unwrap();
+    authenticator.check_rate(&principal(TokenRecord { created_ms: 7, ..record.clone() })).unwrap();
     let unlimited = principal(TokenRecord { rate: None, ..record });
-    assert!((0..9).all(|_| authenticator.check_rate(&catalog, &unlimited).is_ok()));
+    assert!((0..9).all(|_| authenticator.check_rate(&unlimited).is_ok()));
 }

@@ -196,8 +196,6 @@ async fn a_rate_applies_to_each_user_across_its_tokens() {
         "{refused}"
     );
     assert!((1_700..=1_800).contains(&refused.retry_after.unwrap().as_secs()), "{refused:?}");
-    issuer.rate_limits.as_ref().unwrap().remove_unused();
-    assert!(issuer.check_rate(&user("ann", now() + 600)).is_err(), "an entry in use is kept");
     issuer.check_rate(&user("bob", now() + 600)).unwrap();
 }
 

@@ -2,11 +2,9 @@
 //!
 //! The quota is an argument of each decision, because it changes with the number of gateways while the state stays.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
+
+use parking_lot::Mutex;
 
 /// A time since the start of a limit, or a duration.
 type Nanos = u64;
@@ -17,25 +15,26 @@ fn to_nanos(duration: Duration) -> Nanos {
 
 /// A rate with its burst.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Quota {
+pub struct RateQuota {
     interval: Nanos,
     /// How long before its theoretical arrival time a call is admitted.
     tolerance: Nanos,
 }
 
-impl Quota {
-    pub(crate) fn new(interval: Duration, burst: u32) -> Self {
+impl RateQuota {
+    /// One call in each `interval`, and `burst` calls at once after an idle time.
+    pub fn new(interval: Duration, burst: u32) -> Self {
         let interval = to_nanos(interval);
         Self { interval, tolerance: interval.saturating_mul(burst.saturating_sub(1).into()) }
     }
 
     /// The theoretical arrival time after a call; `None` if the call is too early.
-    pub(crate) fn admit(self, arrival_time: Nanos, now: Duration) -> Option<Nanos> {
+    pub fn admit(self, arrival_time: Nanos, now: Duration) -> Option<Nanos> {
         self.wait(arrival_time, now).is_zero().then(|| arrival_time.max(to_nanos(now)).saturating_add(self.interval))
     }
 
     /// The time until a call is admitted.
-    pub(crate) fn wait(self, arrival_time: Nanos, now: Duration) -> Duration {
+    pub fn wait(self, arrival_time: Nanos, now: Duration) -> Duration {
         Duration::from_nanos(arrival_time.saturating_sub(self.tolerance)).saturating_sub(now)
     }
 }
@@ -46,13 +45,14 @@ const SHARDS: usize = 64;
 /// ones: they have used least of their quota and lose least by a reset. A flood of new callers therefore cannot reset
 /// the limit of a caller that has exceeded it.
 #[derive(Debug)]
-pub(crate) struct GcraTable {
+pub struct GcraTable {
     shards: Box<[Mutex<HashMap<u64, Nanos>>]>,
     shard_capacity: usize,
 }
 
 impl GcraTable {
-    pub(crate) fn new(capacity: usize) -> Self {
+    /// A table for about this many callers.
+    pub fn new(capacity: usize) -> Self {
         let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
         Self { shards, shard_capacity: capacity.div_ceil(SHARDS).max(4) }
     }
@@ -61,9 +61,9 @@ impl GcraTable {
     ///
     /// # Errors
     /// The time until the caller's next call is admitted.
-    pub(crate) fn admit(&self, key: u64, quota: Quota, now: Duration) -> Result<(), Duration> {
+    pub fn admit(&self, key: u64, quota: RateQuota, now: Duration) -> Result<(), Duration> {
         let index = usize::try_from(key % SHARDS as u64).unwrap_or_default();
-        let mut shard = self.shards[index].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shard = self.shards[index].lock();
         if shard.len() >= self.shard_capacity && !shard.contains_key(&key) {
             evict_quarter(&mut shard);
         }
@@ -74,7 +74,7 @@ impl GcraTable {
 
     #[cfg(test)]
     fn len(&self) -> usize {
-        self.shards.iter().map(|shard| shard.lock().unwrap().len()).sum()
+        self.shards.iter().map(|shard| shard.lock().len()).sum()
     }
 }
 
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn a_flood_of_new_callers_neither_grows_the_table_nor_resets_a_limited_one() {
         let table = GcraTable::new(640);
-        let admit = |caller| table.admit(caller, Quota::new(Duration::from_millis(200), 5), Duration::ZERO);
+        let admit = |caller| table.admit(caller, RateQuota::new(Duration::from_millis(200), 5), Duration::ZERO);
         let limited = u64::MAX;
         assert_eq!((0..9).filter(|_| admit(limited).is_ok()).count(), 5);
         for caller in 0..100_000 {
