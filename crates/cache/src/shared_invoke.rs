@@ -11,9 +11,8 @@ use onrush_invoke::{
     Reply, SharingKey, SharingOptions, SharingScope, box_future,
 };
 use onrush_seams::{Entropy, OsEntropy, SystemClock, WallClock};
-use onrush_system::ByteBudget;
+use onrush_system::{ByteBudget, LogLimit};
 use onrush_types::{Code, InvocationId};
-use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, oneshot, watch},
     time::Instant,
@@ -68,7 +67,7 @@ pub(crate) struct CacheContext {
     pub(crate) stop: CancellationToken,
     parts: CacheParts,
     /// When the node's log last named a reply that was too large.
-    warned_at: Mutex<Option<Instant>>,
+    too_large_log: LogLimit,
 }
 
 /// A call runs on its own after waiting for this many replies that did not match its request.
@@ -115,7 +114,7 @@ impl CachingInvoke {
             refresh_slots: Arc::new(Semaphore::new(config.refreshes.min(Semaphore::MAX_PERMITS))),
             metrics: CacheMetrics::new(scope),
             stop: CancellationToken::new(),
-            warned_at: Mutex::default(),
+            too_large_log: LogLimit::new(1, parts::WARNING_INTERVAL),
             config,
             parts,
             inner,

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use onrush_proto::internal::join_client::JoinClient;
 use onrush_seams::{Network, SystemClock, WallClock as _};
+use onrush_system::LogLimit;
 use onrush_trust::PrivateNetwork;
 use onrush_types::{ClusterId, NodeId, RequestId};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use tracing::{info, warn};
 
@@ -96,7 +97,7 @@ impl Bootstrap<'_> {
 
     /// Asks the seeds until their answers allow a decision.
     async fn join_or_form(&self) -> Result<NodeIdentity, BootstrapError> {
-        let mut last_logged: Option<Instant> = None;
+        let reminders = LogLimit::new(1, self.config.seed_reminder);
         loop {
             let missing = match decide(&self.options.seeds, &self.ask_seeds().await)? {
                 JoinDecision::Join { cluster, seeds } => match self.join(cluster, &seeds).await? {
@@ -114,9 +115,8 @@ impl Bootstrap<'_> {
                 JoinDecision::Wait(missing) => missing,
             };
             self.context.set_wait_reason(&missing);
-            if last_logged.is_none_or(|last| last.elapsed() >= self.config.seed_reminder) {
+            if reminders.admit().is_some() {
                 info!(missing = missing.join("; "), "waiting for the cluster");
-                last_logged = Some(Instant::now());
             }
             sleep(self.config.seed_interval).await;
         }

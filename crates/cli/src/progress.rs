@@ -33,7 +33,7 @@ impl ProgressReporter {
                 bar.enable_steady_tick(Duration::from_millis(100));
                 Self::Bar(bar)
             }
-            OutputFormat::Table => Self::Lines(LogLimit::new(PART_INTERVAL)),
+            OutputFormat::Table => Self::Lines(LogLimit::new(1, PART_INTERVAL)),
         }
     }
 

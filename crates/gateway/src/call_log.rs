@@ -66,12 +66,12 @@ impl CallLogger {
         let mut ticks = tokio::time::interval(INTERVAL);
         loop {
             ticks.tick().await;
-            self.start_interval();
+            self.log_omissions();
         }
     }
 
-    fn start_interval(&self) {
-        self.failures.start_interval();
+    fn log_omissions(&self) {
+        self.failures.report_suppressed();
         let dropped = self.access_log.as_ref().map_or(0, AccessLog::take_dropped);
         if dropped > 0 {
             tracing::warn!(dropped, "access log lines dropped: standard error is read too slowly");
@@ -80,7 +80,7 @@ impl CallLogger {
 
     /// Writes what is left when the gateway stops.
     pub(crate) async fn flush(&self) {
-        self.start_interval();
+        self.log_omissions();
         if let Some(access_log) = &self.access_log {
             access_log.flush().await;
         }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use onrush_catalog::Catalog;
+use onrush_system::LogLimit;
 use onrush_types::{ClusterView, NodeId};
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -118,37 +119,19 @@ impl ClusterHistory {
 
 /// Writes a log line for each event, up to a number per minute.
 #[derive(Debug)]
-pub(crate) struct EventLog {
-    minute: Instant,
-    lines: u32,
-    suppressed: u32,
-}
+pub(crate) struct EventLog(LogLimit);
 
 impl EventLog {
-    pub(crate) fn new(now: Instant) -> Self {
-        Self { minute: now, lines: 0, suppressed: 0 }
+    pub(crate) fn new() -> Self {
+        Self(LogLimit::new(LINES_PER_MINUTE, MINUTE))
     }
 
-    pub(crate) fn write(&mut self, event: ClusterEvent, catalog: &Catalog, now: Instant) {
-        if self.admit(now) {
-            log_event(event, catalog);
+    pub(crate) fn write(&self, event: ClusterEvent, catalog: &Catalog) {
+        let Some(suppressed) = self.0.admit() else { return };
+        if suppressed > 0 {
+            warn!(suppressed, "more changes of the cluster than log lines for them");
         }
-    }
-
-    fn admit(&mut self, now: Instant) -> bool {
-        if now.duration_since(self.minute) >= MINUTE {
-            if self.suppressed > 0 {
-                warn!(suppressed = self.suppressed, "more changes of the cluster than log lines for them");
-            }
-            *self = Self::new(now);
-        }
-        let is_admitted = self.lines < LINES_PER_MINUTE;
-        if is_admitted {
-            self.lines += 1;
-        } else {
-            self.suppressed += 1;
-        }
-        is_admitted
+        log_event(event, catalog);
     }
 }
 
@@ -239,15 +222,6 @@ mod tests {
             let events = history.update(&observed, started + SECOND * seconds);
             assert_eq!(events, Vec::from_iter(expected), "after {seconds} s");
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_flapping_member_does_not_fill_the_log() {
-        let started = Instant::now();
-        let mut log = EventLog::new(started);
-        let admitted = (0..1_000).filter(|_| log.admit(started + SECOND)).count();
-        assert_eq!(admitted, LINES_PER_MINUTE as usize);
-        assert!(log.admit(started + MINUTE));
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl ClusterMonitor {
     async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
         let started = Instant::now();
         let mut history = ClusterHistory::default();
-        let mut log = EventLog::new(started);
+        let log = EventLog::new();
         let mut ticks = interval(CLUSTER_INTERVAL);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             let catalog = self.catalog.borrow().clone();
@@ -88,7 +88,7 @@ impl ClusterMonitor {
             self.set_metrics(&observed);
             let now = Instant::now();
             for event in history.update(&observed, now) {
-                log.write(event, &catalog, now);
+                log.write(event, &catalog);
             }
         }
         Ok(())

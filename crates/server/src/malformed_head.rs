@@ -67,7 +67,7 @@ pub(crate) struct RefusalLog(LogLimit);
 
 impl RefusalLog {
     pub(crate) fn new() -> Self {
-        Self(LogLimit::new(LOG_INTERVAL))
+        Self(LogLimit::new(1, LOG_INTERVAL))
     }
 
     pub(crate) fn record(&self, refusal: HeadRefusal, peer: PeerAddress, error: &dyn Display) {

@@ -23,6 +23,7 @@ use chacha20poly1305::{
     aead::{Aead as _, Payload},
 };
 use onrush_seams::{DatagramSocket, Entropy as _, OsEntropy, WallClock};
+use onrush_system::LogLimit;
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -37,8 +38,6 @@ const PURPOSE: &[u8] = b"onrush gossip 1";
 const MAX_CLOCK_SKEW_MS: u64 = 300_000;
 /// How many senders are remembered. More than a cluster has nodes, including restarts.
 const MAX_SENDERS: usize = 4_096;
-/// One of this many refused datagrams is logged.
-const LOG_INTERVAL: u64 = 1_000;
 
 /// Returns the present keys; none before the node belongs to a cluster.
 pub(crate) type KeySource = Arc<dyn Fn() -> Option<SharedKeys> + Send + Sync>;
@@ -51,7 +50,7 @@ pub(crate) struct SealedSocket {
     sender: [u8; SENDER_LENGTH],
     count: AtomicU64,
     senders: Mutex<HashMap<[u8; SENDER_LENGTH], ReplayWindow>>,
-    refused: AtomicU64,
+    refusal_log: LogLimit,
 }
 
 /// The counts that were received from one sender: the highest one, and a bitmap of the 64 before it.
@@ -93,7 +92,7 @@ impl SealedSocket {
             sender,
             count: AtomicU64::new(0),
             senders: Mutex::default(),
-            refused: AtomicU64::new(0),
+            refusal_log: LogLimit::default(),
         }
     }
 
@@ -142,11 +141,10 @@ impl SealedSocket {
     }
 
     fn log_refusal(&self, from: SocketAddr) {
-        let earlier = self.refused.fetch_add(1, Ordering::Relaxed);
-        if earlier.is_multiple_of(LOG_INTERVAL) {
+        if let Some(suppressed) = self.refusal_log.admit() {
             warn!(
                 %from,
-                earlier,
+                suppressed,
                 "gossip datagram refused: from another cluster, replayed, or clocks differ by minutes"
             );
         }

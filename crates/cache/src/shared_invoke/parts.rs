@@ -6,14 +6,13 @@ use bytesize::ByteSize;
 use futures::future::BoxFuture;
 use http::Response;
 use onrush_invoke::{Body, CallTarget, Compression};
-use tokio::time::Instant;
 use tracing::warn;
 
 use super::CacheContext;
 use crate::{execution::SharedCall, purge::Purges};
 
 /// The least time between two warnings in the node's log.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 type FunctionLog = dyn Fn(&CallTarget, &str) + Send + Sync;
 
@@ -39,9 +38,7 @@ impl CacheContext {
         );
         (self.parts.log)(&call.target, &text);
 
-        let mut warned_at = self.warned_at.lock();
-        if warned_at.is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) {
-            *warned_at = Some(Instant::now());
+        if self.too_large_log.admit().is_some() {
             warn!(function = %call.target.function, path, %largest, "response too large to be cached or shared");
         }
     }

@@ -11,9 +11,8 @@ use object_store::{
     path::Path,
 };
 use onrush_catalog::{ArtifactError, ByteStream};
+use onrush_system::LogLimit;
 use onrush_types::{ArtifactRef, Digest};
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use tracing::warn;
 
 use super::{config::S3Config, credentials::CredentialsFile, transport::S3Transport};
@@ -41,7 +40,7 @@ const OWNER: &str = "cluster";
 pub(super) struct S3Content {
     client: AmazonS3,
     folder: String,
-    last_logged: Mutex<Option<Instant>>,
+    failure_log: LogLimit,
 }
 
 /// Content in the service.
@@ -74,7 +73,11 @@ impl S3Content {
             builder = builder.with_endpoint(endpoint);
         }
         let client = builder.build().map_err(|error| error.to_string())?;
-        Ok(Self { client, folder: config.folder.trim_matches('/').to_owned(), last_logged: Mutex::default() })
+        Ok(Self {
+            client,
+            folder: config.folder.trim_matches('/').to_owned(),
+            failure_log: LogLimit::new(1, LOG_INTERVAL),
+        })
     }
 
     fn path(&self, digest: Digest) -> Path {
@@ -196,9 +199,7 @@ impl S3Content {
 
     /// Logs the reason, and returns the error for clients.
     fn report(&self, error: &Error) -> ArtifactError {
-        let mut last_logged = self.last_logged.lock();
-        if last_logged.is_none_or(|time| time.elapsed() >= LOG_INTERVAL) {
-            *last_logged = Some(Instant::now());
+        if self.failure_log.admit().is_some() {
             warn!(%error, "request to the S3 service failed");
         }
         ArtifactError::Unavailable(FAILED.to_owned())
