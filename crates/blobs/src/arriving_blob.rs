@@ -9,12 +9,7 @@ use onrush_types::ArtifactRef;
 use tokio::{sync::watch, task::spawn_blocking};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{
-    blob_writer::ReceivedPart,
-    pull::{RunningPull, start_pull},
-    receive::disk_failed,
-    store::StoreState,
-};
+use crate::{blob_writer::ReceivedPart, pull::start_pull, receive::disk_failed, store::StoreState};
 
 /// The size of the chunks.
 const CHUNK_BYTES: u64 = 256 << 10;
@@ -25,7 +20,7 @@ pub(crate) async fn read_while_pulling(
     state: &Arc<StoreState>,
     artifact: ArtifactRef,
 ) -> Result<ByteStream, ArtifactError> {
-    let RunningPull { outcome, received } = start_pull(state, artifact);
+    let (outcome, received) = start_pull(state, artifact);
     let mut reader = ArrivingBlob {
         state: Arc::clone(state),
         artifact,

@@ -1,15 +1,9 @@
 //! Pulls missing blobs from other nodes or the backing store. Concurrent requests for a blob share one transfer.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::{collections::VecDeque, sync::Arc};
 
-use futures::{
-    FutureExt as _,
-    future::{BoxFuture, Shared, WeakShared},
-};
 use onrush_catalog::{ArtifactError, ByteStream};
+use onrush_system::{Flight, Flights};
 use onrush_types::{ArtifactRef, Digest, NodeId};
 use tokio::{sync::watch, time::timeout};
 use tracing::{debug, info};
@@ -17,27 +11,7 @@ use tracing::{debug, info};
 use crate::{StoreContent, blob_writer::ReceivedPart, receive::receive_blob, store::StoreState};
 
 /// Pulls in progress. A pull is cancelled when no caller waits for it any more.
-pub(crate) type PullTable = BTreeMap<Digest, TableEntry>;
-
-/// The end of a pull, for all that wait for it.
-type Outcome = BoxFuture<'static, Result<(), ArtifactError>>;
-
-pub(crate) struct TableEntry {
-    outcome: WeakShared<Outcome>,
-    received: watch::Receiver<ReceivedPart>,
-}
-
-/// A pull, and how far it is.
-pub(crate) struct RunningPull {
-    pub(crate) outcome: Shared<Outcome>,
-    pub(crate) received: watch::Receiver<ReceivedPart>,
-}
-
-impl TableEntry {
-    fn upgrade(&self) -> Option<RunningPull> {
-        Some(RunningPull { outcome: self.outcome.upgrade()?, received: self.received.clone() })
-    }
-}
+pub(crate) type Pulls = Flights<Digest, Result<(), ArtifactError>, watch::Receiver<ReceivedPart>>;
 
 /// Where a blob may be.
 #[derive(Debug, Clone, Copy)]
@@ -91,22 +65,18 @@ impl BlobSources {
 
 /// Returns when the blob is stored and verified on this node.
 pub(crate) async fn pull(state: &Arc<StoreState>, artifact: ArtifactRef) -> Result<(), ArtifactError> {
-    let RunningPull { outcome, .. } = start_pull(state, artifact);
-    outcome.await
+    start_pull(state, artifact).0.await
 }
 
-/// Joins the pull of a blob, or begins one.
-pub(crate) fn start_pull(state: &Arc<StoreState>, artifact: ArtifactRef) -> RunningPull {
-    let mut table = state.pull_table();
-    if let Some(running) = table.get(&artifact.digest).and_then(TableEntry::upgrade) {
-        return running;
-    }
-    table.retain(|_, pull| pull.upgrade().is_some());
-    let (progress, received) = watch::channel(ReceivedPart::default());
-    let outcome = pull_with_timeout(Arc::clone(state), artifact, progress).boxed().shared();
-    let entry = outcome.downgrade().map(|outcome| TableEntry { outcome, received: received.clone() });
-    table.extend(entry.map(|entry| (artifact.digest, entry)));
-    RunningPull { outcome, received }
+/// Joins the pull of a blob, or begins one. Returns its outcome, and how far it is.
+pub(crate) fn start_pull(
+    state: &Arc<StoreState>,
+    artifact: ArtifactRef,
+) -> (Flight<Result<(), ArtifactError>>, watch::Receiver<ReceivedPart>) {
+    state.pulls.join(artifact.digest, || {
+        let (progress, received) = watch::channel(ReceivedPart::default());
+        (pull_with_timeout(Arc::clone(state), artifact, progress), received)
+    })
 }
 
 async fn pull_with_timeout(

@@ -76,7 +76,7 @@ impl LocalArtifactStore {
 impl StoreState {
     /// Whether a copy can be stored without waiting for other pulls, and without evicting most of the cache.
     async fn should_cache(&self, artifact: ArtifactRef) -> bool {
-        if self.pull_slots.available_permits() == 0 && !self.pull_table().contains_key(&artifact.digest) {
+        if self.pull_slots.available_permits() == 0 && self.pulls.find(&artifact.digest).is_none() {
             return false;
         }
         let can_evict = self.backing.is_some() && artifact.size <= self.blobs.usage().bytes / 2;

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     ops::Range,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -30,7 +30,7 @@ use crate::{
     members::MemberTracker,
     metrics::CopyMetrics,
     placement::Placement,
-    pull::{PullTable, pull},
+    pull::{Pulls, pull},
     receive::{ReceivedBlob, access_disk, disk_failed, receive_blob},
     references::FunctionCode,
     repair_queue::RepairQueue,
@@ -91,7 +91,7 @@ pub(crate) struct StoreState {
     read_slots: Arc<Semaphore>,
     /// For small blobs that stay in memory until they are copied.
     buffer_slots: Arc<Semaphore>,
-    pull_table: Mutex<PullTable>,
+    pub(crate) pulls: Pulls,
     members: Mutex<MemberTracker>,
     pub(crate) verifications: VerificationTable,
     /// Starts a repair before its interval has passed.
@@ -116,10 +116,6 @@ impl AsRef<[u8]> for BufferedContent {
 }
 
 impl StoreState {
-    pub(crate) fn pull_table(&self) -> MutexGuard<'_, PullTable> {
-        self.pull_table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The name of a node for messages, or its id if the catalog lacks it.
     pub(crate) fn name_of(&self, node: NodeId) -> String {
         self.links.catalog.borrow().nodes.get(&node).map_or_else(|| node.to_string(), |record| record.name.to_string())
@@ -238,7 +234,7 @@ impl LocalArtifactStore {
             straggler_slots: Arc::new(Semaphore::new(MAX_STRAGGLERS)),
             read_slots: Arc::new(Semaphore::new(config.max_reads)),
             buffer_slots: Arc::new(Semaphore::new(config.max_pushes)),
-            pull_table: Mutex::default(),
+            pulls: Pulls::default(),
             members: Mutex::new(MemberTracker::new(links.me, config.replace_after)),
             verifications: VerificationTable::default(),
             repair_request: Notify::new(),

@@ -7,16 +7,11 @@ use std::{
     time::Duration,
 };
 
-use futures::{
-    FutureExt as _, TryStreamExt as _,
-    future::{BoxFuture, Shared, join_all},
-};
+use futures::{TryStreamExt as _, future::join_all};
 use onrush_catalog::{ArtifactError, InventoryRequest};
+use onrush_system::Flights;
 use onrush_types::{ArtifactRef, Digest, NodeId};
-use tokio::{
-    task::AbortHandle,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
 
 use crate::{
     members::{Member, MemberKind, MemberStatus},
@@ -49,21 +44,16 @@ pub struct CopySurvey {
 
 type SurveyOutcome = Result<Arc<CopySurvey>, ArtifactError>;
 
-/// The latest survey, which may still be running.
+/// The running survey and the last one, each with the time of its start.
 #[derive(Default)]
-pub(crate) struct SurveyCache(Mutex<Option<SurveyTask>>);
-
-/// A task of its own, so that callers with a short time limit still get the result of a long survey in the end.
-#[derive(Clone)]
-struct SurveyTask {
-    started: Instant,
-    handle: AbortHandle,
-    outcome: Shared<BoxFuture<'static, SurveyOutcome>>,
+pub(crate) struct SurveyCache {
+    running: Flights<(), (Instant, SurveyOutcome)>,
+    last: Mutex<Option<(Instant, SurveyOutcome)>>,
 }
 
 impl SurveyCache {
-    fn lock(&self) -> MutexGuard<'_, Option<SurveyTask>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last(&self) -> MutexGuard<'_, Option<(Instant, SurveyOutcome)>> {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -79,31 +69,22 @@ impl LocalArtifactStore {
 
 impl StoreState {
     pub(crate) async fn survey_copies(self: &Arc<Self>, max_age: Duration) -> SurveyOutcome {
-        let previous = self.surveys.lock().clone();
-        if let Some(SurveyTask { started, handle, outcome }) = previous.clone() {
-            let is_recent = started.elapsed() < max_age;
-            let was_running = !handle.is_finished();
-            let outcome = outcome.await;
-            if is_recent && (was_running || outcome.is_ok()) {
-                return outcome;
-            }
+        let asked = Instant::now();
+        let previous = match self.surveys.running.find(&()) {
+            Some(running) => Some(running.await),
+            None => self.surveys.last().clone().filter(|(_, outcome)| outcome.is_ok()),
+        };
+        if let Some((_, outcome)) = previous.filter(|(started, _)| asked - *started < max_age) {
+            return outcome;
         }
-        self.join_survey_after(previous.as_ref()).outcome.await
-    }
-
-    fn join_survey_after(self: &Arc<Self>, previous: Option<&SurveyTask>) -> SurveyTask {
-        let mut latest = self.surveys.lock();
-        let is_newer = |task: &&SurveyTask| previous.is_none_or(|previous| previous.handle.id() != task.handle.id());
-        if let Some(newer) = latest.as_ref().filter(is_newer) {
-            return newer.clone();
-        }
-        let started = Instant::now();
-        let task = tokio::spawn(Survey::run(Arc::clone(self)));
-        let handle = task.abort_handle();
-        let outcome = task.map(|joined| {
-            joined.unwrap_or_else(|error| Err(ArtifactError::Internal(format!("the survey has failed: {error}"))))
-        });
-        latest.insert(SurveyTask { started, handle, outcome: outcome.boxed().shared() }).clone()
+        let state = Arc::clone(self);
+        let survey = async move {
+            let started = Instant::now();
+            let outcome = Survey::run(Arc::clone(&state)).await;
+            state.surveys.last().insert((started, outcome)).clone()
+        };
+        // Callers with a short time limit still get the result of a long survey in the end.
+        self.surveys.running.join_task((), survey).await.1
     }
 }
 

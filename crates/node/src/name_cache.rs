@@ -14,7 +14,8 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_seams::{Connection, DatagramSocket, Listener, Network};
-use tokio::{sync::watch, time::timeout};
+use onrush_system::Flights;
+use tokio::time::timeout;
 
 /// How long a caller waits for a new lookup if it can have the addresses of an earlier one.
 const REFRESH_WAIT: Duration = Duration::from_millis(250);
@@ -22,71 +23,39 @@ const REFRESH_WAIT: Duration = Duration::from_millis(250);
 /// Maximum number of names. A cluster has fewer nodes.
 const MAX_NAMES: usize = 1_024;
 
-/// A lookup that several callers may wait for.
-#[derive(Debug, Clone)]
-enum Lookup {
-    Running,
-    Found(Vec<SocketAddr>),
-    Failed(io::ErrorKind, String),
-}
+type Lookup = Result<Vec<SocketAddr>, (io::ErrorKind, String)>;
 
-#[derive(Default)]
-struct CachedName {
-    /// The addresses of the last successful lookup.
-    known: Option<Vec<SocketAddr>>,
-    running: Option<watch::Receiver<Lookup>>,
-}
-
-type Names = Mutex<BTreeMap<String, CachedName>>;
+/// The addresses of each name's last successful lookup.
+type Names = Mutex<BTreeMap<String, Vec<SocketAddr>>>;
 
 /// Adds the cache to another network.
 pub(crate) struct NameCache {
     network: Arc<dyn Network>,
     names: Arc<Names>,
+    lookups: Flights<String, Lookup>,
 }
 
 impl NameCache {
     /// A cache without names.
     pub(crate) fn new(network: Arc<dyn Network>) -> Arc<Self> {
-        Arc::new(Self { network, names: Arc::default() })
-    }
-
-    /// Joins the running lookup of a name, or begins one. Also returns the addresses that are known already.
-    fn begin_lookup(&self, name: &str) -> (watch::Receiver<Lookup>, Option<Vec<SocketAddr>>) {
-        let mut names = lock(&self.names);
-        if names.len() >= MAX_NAMES && !names.contains_key(name) {
-            names.retain(|_, cached| cached.running.is_some());
-        }
-        let cached = names.entry(name.to_owned()).or_default();
-        let known = cached.known.clone();
-        if let Some(running) = &cached.running {
-            return (running.clone(), known);
-        }
-        let (sender, lookup) = watch::channel(Lookup::Running);
-        cached.running = Some(lookup.clone());
-        tokio::spawn(run_lookup(Arc::clone(&self.network), Arc::clone(&self.names), name.to_owned(), sender));
-        (lookup, known)
+        Arc::new(Self { network, names: Arc::default(), lookups: Flights::default() })
     }
 }
 
-async fn run_lookup(network: Arc<dyn Network>, names: Arc<Names>, name: String, sender: watch::Sender<Lookup>) {
-    let outcome = match network.resolve(&name).await {
-        Ok(addresses) if addresses.is_empty() => {
-            Lookup::Failed(io::ErrorKind::NotFound, format!("{name} has no address"))
-        }
-        Ok(addresses) => Lookup::Found(addresses),
-        Err(error) => Lookup::Failed(error.kind(), error.to_string()),
-    };
-    if let Some(cached) = lock(&names).get_mut(&name) {
-        cached.running = None;
-        if let Lookup::Found(addresses) = &outcome {
-            cached.known = Some(addresses.clone());
-        }
+async fn run_lookup(network: Arc<dyn Network>, names: Arc<Names>, name: String) -> Lookup {
+    let addresses = network.resolve(&name).await.map_err(|error| (error.kind(), error.to_string()))?;
+    if addresses.is_empty() {
+        return Err((io::ErrorKind::NotFound, format!("{name} has no address")));
     }
-    sender.send_replace(outcome);
+    let mut names = lock(&names);
+    if names.len() >= MAX_NAMES && !names.contains_key(&name) {
+        names.clear();
+    }
+    names.insert(name, addresses.clone());
+    Ok(addresses)
 }
 
-fn lock(names: &Names) -> MutexGuard<'_, BTreeMap<String, CachedName>> {
+fn lock(names: &Names) -> MutexGuard<'_, BTreeMap<String, Vec<SocketAddr>>> {
     names.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -112,17 +81,12 @@ impl Network for NameCache {
         if let Ok(address) = name.parse() {
             return Ok(vec![address]);
         }
-        let (mut lookup, known) = self.begin_lookup(name);
-        let finished = async {
-            let outcome = lookup.wait_for(|lookup| !matches!(lookup, Lookup::Running)).await;
-            // The sender is dropped early only if the runtime stops.
-            outcome.map_or(Lookup::Running, |outcome| outcome.clone())
-        };
-        let limit = if known.is_some() { REFRESH_WAIT } else { Duration::MAX };
-        match (timeout(limit, finished).await, known) {
-            (Ok(Lookup::Found(addresses)), _) | (_, Some(addresses)) => Ok(addresses),
-            (Ok(Lookup::Failed(kind, why)), None) => Err(io::Error::new(kind, why)),
-            (Ok(Lookup::Running) | Err(_), None) => Err(io::ErrorKind::Interrupted.into()),
+        let known = lock(&self.names).get(name).cloned();
+        let lookup = run_lookup(Arc::clone(&self.network), Arc::clone(&self.names), name.to_owned());
+        let lookup = self.lookups.join_task(name.to_owned(), lookup);
+        match known {
+            Some(known) => Ok(timeout(REFRESH_WAIT, lookup).await.ok().and_then(Result::ok).unwrap_or(known)),
+            None => lookup.await.map_err(|(kind, why)| io::Error::new(kind, why)),
         }
     }
 }

@@ -9,7 +9,7 @@ use onrush_invoke::{Body, InvokeError};
 use onrush_types::{ArtifactRef, Code, FunctionName, FunctionSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{error::internal, flights::hash_fields};
+use crate::{error::internal, field_hash::hash_fields};
 
 /// For all fonts of a function. Each card copies them into its instance.
 const MAX_FONT_BYTES: usize = 32 << 20;

@@ -29,7 +29,7 @@ use self::{
 use crate::{
     component,
     error::{PictureError, Refusal, internal},
-    flights::hash_fields,
+    field_hash::hash_fields,
     fonts::{FontLibrary, Fonts},
     job::{BUILT_IN, Job, Picture, write_outcome},
     source::SourceReader,

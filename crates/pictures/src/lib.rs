@@ -7,7 +7,7 @@
 //! source's digest. `docs/internals/design/pictures.md` has the reasons.
 mod component; // the built-in component, and its messages
 mod error;
-mod flights; // concurrent requests share one piece of work
+mod field_hash; // the keys of sources, results and fonts
 mod fonts; // a function's fonts, from its static files
 #[cfg(feature = "test-util")]
 pub mod fuzzing; // entry points for fuzzing

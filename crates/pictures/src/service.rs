@@ -16,6 +16,7 @@ use moka::sync::Cache;
 use onrush_cache::{CacheSubject, PurgeMark, Purges};
 use onrush_egress::HttpClient;
 use onrush_invoke::{Body, Deadline, Invoke, InvokeError, announced_length};
+use onrush_system::Flights;
 use onrush_types::{Code, FunctionName, FunctionSpec};
 
 use self::open_source::{KnownSource, OpenSource};
@@ -23,7 +24,7 @@ pub use self::url_request::{Site, UrlRequest};
 use crate::{
     component,
     error::{PictureError, Refusal, internal},
-    flights::{Flights, hash_fields},
+    field_hash::hash_fields,
     fonts::{FontLibrary, FontList},
     job::{Job, Picture, read_outcome},
     metrics::RequestMetrics,
@@ -54,15 +55,17 @@ pub struct ServiceParts {
     pub purges: Arc<Purges>,
 }
 
+type RequestFlights<V> = Flights<[u8; blake3::OUT_LEN], Option<Result<V, PictureError>>>;
+
 /// Answers `/cdn-cgi/image/` and the binding.
 pub struct PictureService {
     parts: ServiceParts,
     /// Those that are the same for all clients, by their URL and `etag`, so that their content is not read again.
     sources: Cache<blake3::Hash, Arc<KnownSource>>,
-    reads: Flights<Result<OpenSource, PictureError>>,
+    reads: RequestFlights<OpenSource>,
     /// By their source's content, so that none is found without it.
     results: Cache<blake3::Hash, (Picture, PurgeMark)>,
-    jobs: Flights<Result<Picture, PictureError>>,
+    jobs: RequestFlights<Picture>,
     metrics: RequestMetrics,
 }
 
@@ -87,7 +90,7 @@ impl PictureService {
             .build();
         let sources = Cache::builder().max_capacity(10_000).time_to_idle(Duration::from_secs(3_600)).build();
         let metrics = RequestMetrics::new();
-        Arc::new(Self { parts, sources, reads: Flights::new(), results, jobs: Flights::new(), metrics })
+        Arc::new(Self { parts, sources, reads: Flights::default(), results, jobs: Flights::default(), metrics })
     }
 
     /// Checks a version for its deploy.
@@ -175,7 +178,7 @@ impl PictureService {
             }
             Ok::<_, PictureError>(outcome)
         };
-        self.jobs.join(key, Box::pin(work)).await?
+        self.jobs.join_or_run(key.into(), Box::pin(work)).await?
     }
 
     /// Repeats a job whose owner was lost, which is harmless. It has a deadline of its own, because requests share it.

@@ -1,4 +1,4 @@
-//! The resources of the machine: memory, disk space and CPU time.
+//! The resources of the machine (memory, disk space and CPU time), and the means to limit and share their use.
 //!
 //! Knows: control groups, `/proc` and file systems. Does not know: what uses the resources.
 mod byte_budget; // limits the memory of many holders together
@@ -9,6 +9,7 @@ mod cores; // how many cores this process may use
 mod cpu_time; // the CPU time of a thread or process
 mod deferred_work; // runs work when its thread is idle
 mod disk_reserve; // keeps bytes and inodes free for Raft
+mod flights; // concurrent callers share one piece of work
 mod gcra_table; // rate limits, with a bounded state for each caller
 mod log_limit; // keeps repeated log lines from filling the disk
 mod memory_limit; // how much memory this process may use
@@ -26,6 +27,7 @@ pub use self::{
     cpu_time::{process_cpu_time, thread_cpu_time},
     deferred_work::{defer, run_with_deferred},
     disk_reserve::{DiskLevel, DiskReserve, DiskSpace, Inodes},
+    flights::{Flight, Flights},
     gcra_table::{GcraTable, RateQuota},
     log_limit::LogLimit,
     memory_limit::{MemoryHeadroom, MemoryLimit},

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     error::{PictureError, Refusal, internal},
-    flights::hash_fields,
+    field_hash::hash_fields,
     picture_url::{check_source, local_target},
     source::SourceId,
 };
@@ -129,7 +129,7 @@ impl PictureService {
             self.sources.insert(key, Arc::clone(&source.known));
             Ok::<_, PictureError>(Ok(source))
         };
-        self.reads.join(key, remember).await?
+        self.reads.join_or_run(key.into(), remember).await?
     }
 
     async fn open_remote(
@@ -150,7 +150,7 @@ impl PictureService {
             }
             Ok::<_, PictureError>(source)
         };
-        let source = self.reads.join(key, Box::pin(remember)).await??;
+        let source = self.reads.join_or_run(key.into(), Box::pin(remember)).await??;
         if source.known.mark.is_purged(&source.known.subject) {
             // This request may have joined a download from before the purge.
             return Box::pin(self.download(request, url.clone())).await;

@@ -12,7 +12,7 @@ use onrush_cache::CacheSubject;
 use onrush_types::{Digest, FunctionName};
 use serde::{Deserialize, Serialize};
 
-use crate::{flights::hash_fields, job::Picture, options::Output};
+use crate::{field_hash::hash_fields, job::Picture, options::Output};
 
 const FORMAT: u32 = 1;
 const MAX_HEAD_BYTES: u64 = 256 << 10;
