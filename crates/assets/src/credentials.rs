@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use onrush_types::{decode_text, trim_token};
+use onrush_types::{SecretWords, decode_text, trim_token};
 use serde_json::Value;
 use zip::ZipArchive;
 
@@ -54,21 +54,6 @@ const VARIANTS: [&str; 12] =
 /// Keys in formats that the search of the content does not find.
 const KEY_EXTENSIONS: [&str; 7] = ["jks", "kdbx", "key", "keystore", "p12", "pfx", "ppk"];
 
-/// Words that make the name of a data file suspicious, as in `client_secret.json`.
-const SECRET_WORDS: [&str; 12] = [
-    "apikey",
-    "credentials",
-    "env",
-    "flaskenv",
-    "htpasswd",
-    "kubeconfig",
-    "passwords",
-    "secret",
-    "secrets",
-    "tfvars",
-    "token",
-    "yarnrc",
-];
 const DATA_EXTENSIONS: [&str; 9] = ["cfg", "conf", "csv", "ini", "json", "toml", "txt", "yaml", "yml"];
 
 const CLUSTER_TOKEN_PREFIXES: [&str; 2] = ["onrush-token.", "onrush-join."];
@@ -194,7 +179,7 @@ fn is_tool_file(file: &str) -> bool {
 
 fn has_suspicious_name(file: &str) -> bool {
     let file = file.trim_start_matches('.');
-    let is_secret_word = |word: &str| SECRET_WORDS.contains(&word);
+    let is_secret_word = |word: &str| SecretWords::OfFile.has(word);
     match file.rsplit_once('.') {
         // The variables of Azure Functions, and the keys of a cluster.
         Some(("local.settings" | "trust", "json")) => true,

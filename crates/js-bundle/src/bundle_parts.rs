@@ -22,8 +22,7 @@ pub struct Bundle {
     /// The names in upper case that the project's own code reads from `env`. If it computes names, also `*`, and
     /// patterns such as `LINK_*` for its templates.
     pub variables: BTreeSet<String>,
-    /// Those that seem to be switches of libraries: only the output of a build reads them, and they are not named like
-    /// credentials.
+    /// Those that seem to be switches of libraries: only the output of a build reads them.
     pub optional_variables: BTreeSet<String>,
     /// `file:line` of the first `fetch(request)` that may pass the incoming request on.
     pub origin_fetch: Option<String>,

@@ -13,9 +13,6 @@ use crate::{
 /// Finding the line of each one scans the file.
 const MAX_HANDLERS: usize = 64;
 
-/// A variable with one of these in its name is probably no switch of a library.
-const CREDENTIAL_WORDS: [&str; 5] = ["DATABASE", "KEY", "PASS", "SECRET", "TOKEN"];
-
 pub(crate) fn build(source: &Path, options: &BundleOptions, node_path: Vec<PathBuf>) -> Result<Bundle, BundleError> {
     check_definitions(&options.rules.define).map_err(BundleError)?;
     let attempt = |engine, problems: &mut Problems| {
@@ -55,8 +52,7 @@ fn build_for(
     graph.files.extend(graph.included.names.keys().cloned());
     let handlers = list_handlers(&graph.modules[graph::ENTRY]);
     let variables = list_variables(&graph.modules, |module| !module.is_package);
-    let mut optional_variables = &variables - &list_variables(&graph.modules, graph::Module::is_authored);
-    optional_variables.retain(|name| !CREDENTIAL_WORDS.iter().any(|word| name.contains(word)));
+    let optional_variables = &variables - &list_variables(&graph.modules, graph::Module::is_authored);
     let origin_fetch = find_origin_fetch(&graph.modules);
     let bytes = artifact::write(&graph.modules, &graph.included.contents, build.engine)?;
     let files = graph.files.into_iter().collect();

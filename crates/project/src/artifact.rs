@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use onrush_js_bundle::{Bundle, BundleOptions, BundleRules, Engine, Handler};
-use onrush_types::{ArtifactRef, Code, Digest, PartIndex, ScriptEngine};
+use onrush_types::{ArtifactRef, Code, Digest, PartIndex, ScriptEngine, SecretWords};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
@@ -112,7 +112,8 @@ pub fn bundle(path: &Path, options: &BundleOptions, report: Report<'_>) -> Resul
     inspection::check_imports(path, &bundle.files, report);
     node_modules::check_for_bundle(path, &bundle.files)?;
     let engine = if bundle.engine == Engine::V8 { ScriptEngine::V8 } else { ScriptEngine::Snapshot };
-    let Bundle { bytes, why_v8, files, handlers, variables, optional_variables, origin_fetch, .. } = bundle;
+    let Bundle { bytes, why_v8, files, handlers, variables, mut optional_variables, origin_fetch, .. } = bundle;
+    optional_variables.retain(|name| !SecretWords::InVariable.occur_in(&name.to_lowercase()));
     Ok(LocalArtifact {
         sources: files,
         engine,

@@ -3,7 +3,7 @@
 
 use std::{fmt::Write as _, ops::Range};
 
-use onrush_types::{PathSegment, segments};
+use onrush_types::{PathSegment, SecretWords, segments};
 
 /// Bytes of a path that are examined.
 const MAX_EXAMINED_BYTES: usize = 256;
@@ -22,32 +22,6 @@ const MAX_WORD_CHARS: usize = 16;
 
 /// The end of a random text tells pages apart. Its start would not: many ids start with their time.
 const KEPT_RANDOM_CHARS: usize = 4;
-
-/// In singular. What follows one in a path, or has it as a parameter's name, is secret however short it is.
-const SECRET_WORDS: [&str; 22] = [
-    "activate",
-    "apikey",
-    "confirm",
-    "credential",
-    "hook",
-    "invitation",
-    "invite",
-    "jwt",
-    "key",
-    "magic",
-    "otp",
-    "password",
-    "reset",
-    "secret",
-    "session",
-    "sig",
-    "signature",
-    "signed",
-    "token",
-    "unsubscribe",
-    "verify",
-    "webhook",
-];
 
 /// A request's path for statistics and logs: at most about 100 bytes of printable text, without query, credentials and
 /// e-mail addresses. At most the first `public_segments` are kept, which [`count_public_segments`] tells for a route.
@@ -193,13 +167,16 @@ fn is_random(word: &[u8]) -> bool {
     !is_number && !is_acronym && !is_camel_case
 }
 
+/// What follows such a word in a path, or has it as a parameter's name, is secret however short it is.
 fn has_secret_word(text: &str) -> bool {
     find_words(text).any(|word| {
         let word = &text[word];
         let singular = word.trim_suffix(['s', 'S']);
         // Also the last word of `accessToken`.
         let last = &singular[singular.rfind(|char: char| char.is_ascii_uppercase()).unwrap_or(0)..];
-        SECRET_WORDS.iter().any(|secret| secret.eq_ignore_ascii_case(singular) || secret.eq_ignore_ascii_case(last))
+        SecretWords::OfPath
+            .iter()
+            .any(|secret| secret.eq_ignore_ascii_case(singular) || secret.eq_ignore_ascii_case(last))
     })
 }
 

@@ -28,6 +28,7 @@ mod replica_position;
 mod roles;
 mod route;
 mod secret;
+mod secret_words; // how names tell that something is secret
 mod size;
 mod stable_hash;
 mod store;
@@ -68,6 +69,7 @@ pub use self::{
     secret::{
         EncryptedValue, KeyId, SECRET_BYTES, SECRETS_PER_FUNCTION, SecretName, SecretValue, variable as secret_variable,
     },
+    secret_words::SecretWords,
     size::{deserialize_optional_size, deserialize_size},
     stable_hash::{mix_bits, stable_hash},
     store::{STORES_PER_FUNCTION, StoreName},

@@ -1,41 +1,7 @@
 //! Recognises the request headers that say who a client is. No registry lists them, so their names decide.
 
 use http::HeaderName;
-
-/// A word of the name, as in `x-forwarded-user`.
-const WORDS: [&str; 15] = [
-    "assertion",
-    "bearer",
-    "cert",
-    "certificate",
-    "cookie",
-    "email",
-    "hmac",
-    "identity",
-    "login",
-    "oidc",
-    "pass",
-    "principal",
-    "sid",
-    "uid",
-    "user",
-];
-
-/// A part of the name, also without separators, as in `x-apikey`.
-const PARTS: [&str; 12] = [
-    "auth",
-    "credential",
-    "jwt",
-    "key",
-    "passcode",
-    "passw",
-    "secret",
-    "session",
-    "signature",
-    "token",
-    "userid",
-    "username",
-];
+use onrush_types::SecretWords;
 
 /// Whether a header may carry credentials. If in doubt it does: a wrong `true` only keeps a reply from being shared.
 pub fn is_credential_header(name: &HeaderName) -> bool {
@@ -51,7 +17,7 @@ pub fn is_credential_header(name: &HeaderName) -> bool {
     if name.contains("csrf") || name.contains("xsrf") {
         return false;
     }
-    PARTS.iter().any(|part| name.contains(part)) || name.split(['-', '_', '.']).any(|word| WORDS.contains(&word))
+    SecretWords::InHeader.occur_in(name) || name.split(['-', '_', '.']).any(|word| SecretWords::OfHeader.has(word))
 }
 
 #[cfg(test)]

@@ -171,7 +171,7 @@ fn a_build_is_not_asked_for_the_switches_of_its_libraries() {
     let bundle = project.on(Some(Engine::V8)).bundle();
     assert!(bundle.warnings.is_empty() && bundle.origin_fetch.is_none(), "{:?}", bundle.warnings);
     assert_eq!(Vec::from_iter(bundle.variables), ["API_KEY", "MODE", "TSS_SHELL"]);
-    assert_eq!(Vec::from_iter(bundle.optional_variables), ["TSS_SHELL"]);
+    assert_eq!(Vec::from_iter(bundle.optional_variables), ["API_KEY", "TSS_SHELL"]);
 }
 
 #[test]
