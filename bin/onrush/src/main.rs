@@ -6,16 +6,14 @@ mod static_resolver; // name resolution without shared libraries
 
 use std::process::ExitCode;
 
-use onrush_process::confine;
-
 /// mimalloc is fastest for many small allocations on many threads.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     // An internal command that runs at each start of a program. It comes first, because calls wait for it.
-    if std::env::args_os().nth(1).is_some_and(|command| command == confine::INIT_ARGUMENT) {
-        return confine::run_init();
+    if std::env::args_os().nth(1).is_some_and(|command| command == onrush_sandbox::INIT_ARGUMENT) {
+        return onrush_sandbox::run_init();
     }
     // The allocator requests huge pages. In a burst of connections, each small buffer would then cost the clearing of
     // 2 MiB (measured: half of the time of the thread that serves sockets), and an idle node would need a third more

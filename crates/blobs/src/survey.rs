@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{TryStreamExt as _, future::join_all};
+use futures::{FutureExt as _, TryStreamExt as _, future::join_all};
 use onrush_catalog::{ArtifactError, InventoryRequest};
 use onrush_system::Flights;
 use onrush_types::{ArtifactRef, Digest, NodeId};

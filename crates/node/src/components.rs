@@ -15,13 +15,13 @@ use onrush_gossip::GossipHandle;
 use onrush_invoke::{LoadSource, SharingScope};
 use onrush_kv_raft::StoredGroups;
 use onrush_pictures::{PictureHost, PictureService};
-use onrush_process::confine::{Confinement, Isolation};
 use onrush_proto::{
     artifacts::ArtifactClient,
     worker::{RemoteLenders, RemoteNode},
 };
 use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
 use onrush_runtime::Runtime;
+use onrush_sandbox::{Confinement, Isolation};
 use onrush_seams::OsEntropy;
 use onrush_store_api::SignedObjects;
 use onrush_system::DiskReserve;

@@ -5,11 +5,9 @@ use std::sync::Arc;
 use onrush_assets::StaticRuntime;
 use onrush_cache::Purges;
 use onrush_js::{DenoRelease, DenoSource, JsRuntime};
-use onrush_process::{
-    ProcessRuntime,
-    confine::{self, Confinement, Isolation},
-};
+use onrush_process::ProcessRuntime;
 use onrush_runtime::Runtime;
+use onrush_sandbox::{Confinement, INIT_EXECUTABLE, Isolation};
 use onrush_store_api::ClusterState;
 use onrush_system::DiskReserve;
 use onrush_types::NodeId;
@@ -29,7 +27,7 @@ pub(crate) async fn probe_confinement(base: &NodeBase) -> anyhow::Result<Confine
     }
     // The small executable starts faster, if it is installed.
     let own = std::env::current_exe()?;
-    let launcher = Some(own.with_file_name(confine::INIT_EXECUTABLE)).filter(|small| small.is_file()).unwrap_or(own);
+    let launcher = Some(own.with_file_name(INIT_EXECUTABLE)).filter(|small| small.is_file()).unwrap_or(own);
     let config = settings.tune.process.confine.clone();
     let confinement = Confinement::probe(settings.process_isolation, config, launcher).await;
     let is_refused = !confinement.refusal_reasons().is_empty();

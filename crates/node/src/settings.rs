@@ -13,7 +13,7 @@ mod variables; // names of environment variables
 use std::{net::SocketAddr, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
 
 use onrush_lambda::KeyRing;
-use onrush_process::confine::Isolation;
+use onrush_sandbox::Isolation;
 use onrush_trust::{AuthorityScope, GatewayCertificate, OidcConfig, OidcIssuer, Token};
 use onrush_types::{Label, Roles};
 use serde::{Deserialize, Serialize};

@@ -7,8 +7,6 @@ use onrush_system::DiskReserve;
 use onrush_types::{NodeId, ProcessSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::confine;
-
 /// Lambda's limit for the start of a program.
 const DEFAULT_INIT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -76,7 +74,7 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub egress_idle_timeout: Duration,
     /// What isolated programs see of their host, and how much they may use.
-    pub confine: confine::Config,
+    pub confine: onrush_sandbox::Config,
     /// The free space on the disk that unpacked packages leave to the catalog. Set by the node, from the settings of
     /// the artifact store.
     #[serde(skip)]
@@ -124,7 +122,7 @@ impl Default for Config {
             egress_connections: 1_024,
             egress_connect_timeout: Duration::from_secs(10),
             egress_idle_timeout: Duration::from_secs(3_600),
-            confine: confine::Config::default(),
+            confine: onrush_sandbox::Config::default(),
             disk_reserve: DiskReserve::default(),
             egress_addresses: AddressRules::default(),
             node: NodeId(0),

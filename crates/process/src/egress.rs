@@ -19,6 +19,7 @@ use std::{
 
 use onrush_egress::{ConnectError, HostConnector};
 use onrush_runtime::GuestLog;
+use onrush_sandbox::{EgressDestination, EgressListener};
 use onrush_types::{EgressRule, FunctionSpec, LogStream};
 use tokio::{
     io::AsyncWriteExt as _,
@@ -29,11 +30,7 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::relay::relay;
-use crate::{
-    Config,
-    confine::{EgressDestination, EgressListener},
-    process_command::EndpointVariable,
-};
+use crate::{Config, process_command::EndpointVariable};
 
 /// The pause after a failed accept. Without free file descriptors, only time helps, and connections that close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

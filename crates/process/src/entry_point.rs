@@ -7,11 +7,11 @@ use std::{
 };
 
 use onrush_runtime::{CommandLine, PrepareError};
+use onrush_sandbox::Sandbox;
 use onrush_types::{FunctionSpec, LAMBDA_PREFIX, Language, ManagedRuntime};
 use serde::Deserialize;
 
 use crate::{
-    confine::Sandbox,
     interpreter::{HOST_PATH, executable_name, find_executable},
     package::{BOOTSTRAP, EXTENSIONS_FOLDER},
     version_files::{UnpackedImage, VersionFiles},

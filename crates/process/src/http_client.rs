@@ -22,13 +22,14 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use onrush_invoke::Body;
+use onrush_sandbox::ProgramHandle;
 use parking_lot::Mutex;
 use tokio::{
     task::coop::unconstrained,
     time::{Instant, sleep_until},
 };
 
-use crate::{confine::ProgramHandle, server_connection::ServerConnection};
+use crate::server_connection::ServerConnection;
 
 /// How long an idle connection is kept. Many servers close idle connections after a few seconds, and a request that
 /// is sent at that moment fails.

@@ -16,12 +16,12 @@ use http::{
     uri::Scheme,
 };
 use onrush_invoke::Body;
+use onrush_sandbox::ProgramHandle;
 use onrush_seams::{Entropy as _, OsEntropy};
 use tokio::net::TcpSocket;
 use tokio_util::either::Either;
 
 use crate::{
-    confine::ProgramHandle,
     hidden_paths::is_hidden,
     http_client::{HttpClient, ResponseBody, SendError, ServerKind},
 };

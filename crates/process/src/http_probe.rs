@@ -9,13 +9,12 @@ use std::{
 };
 
 use http::StatusCode;
+use onrush_sandbox::ProgramHandle;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
     time::{sleep, timeout},
 };
-
-use crate::confine::ProgramHandle;
 
 /// How long `OPTIONS *` may go without a response before `GET /` is sent too.
 const OPTIONS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -10,6 +10,7 @@ use std::{
 };
 
 use onrush_runtime::{GuestLog, LineWriter};
+use onrush_sandbox::{ProcessTree, ProgramHandle, RunningProgram, Sandbox, StartClock, StartCost, is_alive};
 use onrush_seams::{Entropy as _, OsEntropy, WallClock};
 use onrush_types::{FunctionSpec, InvocationId, LAMBDA_FUNCTION_NAME, LAMBDA_PREFIX, LogStream, SecretValue};
 use parking_lot::Mutex;
@@ -21,7 +22,6 @@ use self::output_pipe::OutputPipe;
 pub(crate) use self::{command::run_command, watchdog::Liveness};
 use crate::{
     Config,
-    confine::{ProgramHandle, RunningProgram, Sandbox},
     egress::{ProgramEgress, ServedEgress},
     entry_point::EntryPoint,
     http_client::ServerKind,
@@ -32,12 +32,10 @@ use crate::{
     metrics::{self, FrozenProcess, RunningProcess},
     orphan_reaper::{OrphanReaper, TrackedGroup},
     process_command::{build_command, port_variables},
-    process_tree::{ProcessTree, is_alive},
     runtime_api_session::{ProcessPhase, RuntimeApiSession},
     scratch::ReadOnlyWatch,
     script::{ScriptPorts, is_out_of_heap},
     server_ports::ServerPorts,
-    start_clock::{StartClock, StartCost},
     usage_meter::{SampledUsage, UsageMeter},
     version_files::VersionFiles,
 };

@@ -7,11 +7,10 @@ use std::{
 };
 
 use onrush_runtime::PythonPlatform;
+use onrush_sandbox::bound_own_time;
 use onrush_types::{Language, ManagedRuntime};
 use rustix::process::Pid;
 use tokio::process::Command;
-
-use crate::start_clock::bound_own_time;
 
 /// Where programs without an image find executables.
 pub(crate) const HOST_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/opt/bin";

@@ -4,11 +4,10 @@
 //! It fetches them over the Lambda Runtime API (version 2018-06-01) or, if the function's spec says so, is an HTTP
 //! server.
 //!
-//! Knows: how a program is unpacked, isolated from its host, started, called and ended.
+//! Knows: how a program is unpacked, started in its sandbox, called and ended.
 //! Does not know: clients, and the other nodes of the cluster.
 mod call_context; // a call's client context and trace id
 mod config;
-pub mod confine; // isolation of programs from their host
 mod direct_invocation; // events that are not HTTP requests
 mod egress; // connections of isolated programs to other hosts
 mod entry_point; // what the processes of a version execute
@@ -34,7 +33,6 @@ mod package; // zips: what they may contain, and their files on disk
 mod pool; // the processes of a version: which one gets a call, when more are started
 mod prepared_program; // the path of a call over the Runtime API
 mod process_command; // how a process is started, and its environment
-mod process_tree; // a process and its descendants
 mod readiness; // when an HTTP server can take calls
 mod runtime; // the implementation of `Runtime`
 mod runtime_api; // the HTTP API that a process calls
@@ -44,7 +42,6 @@ mod script; // scripts whose engine is a program
 mod server_connection; // one connection to an HTTP server
 mod server_ports; // finds the port of a server in a sandbox
 mod stale_packages; // packages that an earlier run of the node has unpacked
-mod start_clock; // what a start takes
 mod start_warnings; // what a deploy says about a program that has started
 mod state_api; // the cluster's state for a process
 mod stop_signal; // the names of `STOPSIGNAL`

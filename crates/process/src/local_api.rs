@@ -5,17 +5,14 @@ use std::{convert::Infallible, num::NonZeroUsize, sync::Arc, time::Duration};
 
 use axum::{Router, response::Response};
 use hyper::{Request, body::Incoming, service::service_fn};
+use onrush_sandbox::{Launch, Sandbox};
 use onrush_server::{BoundServer, IncomingBody};
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt as _;
 
 use crate::{
-    confine::{Launch, Sandbox},
-    instance::ProcessTemplate,
-    process_command::EndpointVariable,
-    runtime_api,
-    runtime_api_session::RuntimeApiSession,
+    instance::ProcessTemplate, process_command::EndpointVariable, runtime_api, runtime_api_session::RuntimeApiSession,
     state_api::StateApi,
 };
 

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use onrush_sandbox::ProcessTree;
 use rustix::process::Pid;
 
-use crate::{pool::RunningCalls, process_tree::ProcessTree};
+use crate::pool::RunningCalls;
 
 /// The interval while the program has calls.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);

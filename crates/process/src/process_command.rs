@@ -2,15 +2,11 @@
 
 use std::{ffi::OsString, process::Stdio};
 
+use onrush_sandbox::{Sandbox, TASK_ROOT};
 use onrush_types::OPENFAAS_IMAGE;
 use tokio::process::Command;
 
-use crate::{
-    confine::{Sandbox, TASK_ROOT},
-    egress::find_proxy,
-    instance::ProcessTemplate,
-    package::BOOTSTRAP,
-};
+use crate::{egress::find_proxy, instance::ProcessTemplate, package::BOOTSTRAP};
 
 const MAX_CONCURRENCY: &str = "AWS_LAMBDA_MAX_CONCURRENCY";
 

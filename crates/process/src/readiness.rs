@@ -14,6 +14,7 @@ use std::{
 
 use http::{Request, StatusCode, header::HOST};
 use onrush_invoke::Body;
+use onrush_sandbox::{ProgramHandle, StartClock};
 use onrush_types::Backoff;
 use parking_lot::Mutex;
 use rustix::process::Pid;
@@ -23,12 +24,10 @@ use tokio::{
 };
 
 use crate::{
-    confine::ProgramHandle,
     http_port::HttpPort,
     http_probe::probe_http,
     instance::ProcessTemplate,
     server_ports::{PortState, ServerPorts, open_ports, watchdog_upstream},
-    start_clock::StartClock,
 };
 
 /// The backoff between attempts to connect. Each start is longer by half of it.

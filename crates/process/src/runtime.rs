@@ -12,6 +12,7 @@ use onrush_runtime::{
     Artifact, CommandIo, CommandResult, CommandSpec, GuestLog, Inspection, PrepareError, Prepared, PythonPlatform,
     Runtime,
 };
+use onrush_sandbox::{Confinement, Sandbox, SandboxError, SandboxFiles};
 use onrush_seams::WallClock;
 use onrush_store_api::ClusterState;
 use onrush_system::MemoryLimit;
@@ -23,7 +24,6 @@ use tracing::warn;
 
 use crate::{
     Config,
-    confine::{Confinement, Sandbox, SandboxFiles},
     egress::ProgramEgress,
     entry_point::EntryPoint,
     frozen_eviction::evict_frozen,
@@ -135,7 +135,7 @@ impl ProcessRuntime {
             let spec = Arc::new(script::server_spec(&artifact.spec));
             let folder = Some(script.program.folder.path());
             let files = SandboxFiles { package: folder, engine: Some(script.for_sandbox()), ..SandboxFiles::default() };
-            let sandbox = self.confinement.create_sandbox(&spec, files, &self.folder.path)?;
+            let sandbox = self.confinement.create_sandbox(&spec, files, &self.folder.path).map_err(to_prepare_error)?;
             let entry = script.entry_point(&sandbox);
 
             // The program's variables have them.
@@ -210,7 +210,8 @@ impl ProcessRuntime {
         let owned = artifact.clone();
         let unpacked = tokio::task::spawn_blocking(move || {
             let files = folder.unpack(&owned, &confinement)?;
-            let sandbox = confinement.create_sandbox(&owned.spec, files.for_sandbox(), &folder.path)?;
+            let sandbox =
+                confinement.create_sandbox(&owned.spec, files.for_sandbox(), &folder.path).map_err(to_prepare_error)?;
             let entry = EntryPoint::new(&owned.spec, &files, &sandbox)?;
             Ok::<_, PrepareError>((files, sandbox, entry))
         });
@@ -314,5 +315,12 @@ impl Runtime for ProcessRuntime {
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || folder.keep_layers()).await {
             warn!(%error, "cannot keep all layers, the next start unpacks them again");
         }
+    }
+}
+
+fn to_prepare_error(error: SandboxError) -> PrepareError {
+    match error {
+        SandboxError::Unfit(why) => PrepareError::Unfit(why),
+        SandboxError::Failed(why) => PrepareError::Failed(why),
     }
 }

@@ -2,7 +2,6 @@
 //! refused.
 
 mod database_files; // finds embedded databases
-mod disposable; // the usual places for temporary files, caches and logs
 pub(crate) mod lost_data; // refuses databases and volumes that `scratch` does not cover
 mod read_only_hint; // names the path and the remedy when a write fails
 
@@ -11,14 +10,13 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
+use onrush_sandbox::{
+    DISPOSABLE_FOLDERS, TASK_ROOT, TEMPORARY_FOLDERS, WritableImagePaths, WritablePath, WritablePaths, find_disposable,
+};
 use onrush_types::FunctionSpec;
 
-use self::disposable::DISPOSABLE_FOLDERS;
-pub(crate) use self::{disposable::find_disposable, read_only_hint::ReadOnlyWatch};
-use crate::{
-    confine::{TASK_ROOT, TEMPORARY_FOLDERS, WritableImagePaths, WritablePath, WritablePaths},
-    version_files::UnpackedImage,
-};
+pub(crate) use self::read_only_hint::ReadOnlyWatch;
+use crate::version_files::UnpackedImage;
 
 /// Marks a path as a file, whatever its name is.
 const FILE_PREFIX: &str = "file:";
@@ -154,6 +152,12 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn a_path_is_judged_by_where_it_leads() {
+        let is_disposable = |text| onrush_sandbox::is_disposable(&join_lexically(Path::new("/"), text));
+        assert!(is_disposable("tmp/") && !is_disposable("/tmp/../data"));
+    }
 
     #[test]
     fn paths_are_resolved_in_the_package_or_refused() {

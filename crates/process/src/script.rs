@@ -11,6 +11,7 @@ use std::{
     ffi::OsString, io, os::unix::process::ExitStatusExt as _, path::PathBuf, process::ExitStatus, time::Duration,
 };
 
+use onrush_sandbox::{ENGINE_CACHE, ENGINE_PATH, Sandbox, SandboxEngine};
 use onrush_types::FunctionSpec;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -22,10 +23,7 @@ pub(crate) use self::{
     headers::{encode_location, fail_fetch, hide_coding, refuse_stopped, restore_length, restore_request},
     tagged_log::TaggedLog,
 };
-use crate::{
-    confine::{ENGINE_CACHE, ENGINE_PATH, Sandbox, SandboxEngine},
-    entry_point::EntryPoint,
-};
+use crate::entry_point::EntryPoint;
 
 /// What a process may use beside the function's `memory`: the engine's own data, and its young objects.
 const ENGINE_BYTES: u64 = 96 << 20;

@@ -1,6 +1,7 @@
 //! What a deploy says about a program that has started: where it will behave differently than its author may expect.
 
-use crate::{confine::Sandbox, instance::ProcessTemplate, stop_signal};
+use crate::{instance::ProcessTemplate, stop_signal};
+use onrush_sandbox::Sandbox;
 
 /// The warnings about a program that is ready.
 pub(crate) fn list(template: &ProcessTemplate) -> Vec<String> {

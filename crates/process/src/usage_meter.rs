@@ -1,8 +1,7 @@
 //! What the processes of a program use, with and without control groups.
 
+use onrush_sandbox::ProcessTree;
 use std::{collections::HashMap, time::Duration};
-
-use crate::process_tree::ProcessTree;
 
 /// What a program has used between two samples.
 #[derive(Debug, Clone, Copy, Default)]

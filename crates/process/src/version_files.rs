@@ -11,6 +11,7 @@ use std::{
 
 use onrush_image::{FileTree, ImageAccount, ImageConfig, ImageError, LayerLimits, UnpackedLayer, host_architecture};
 use onrush_runtime::{Artifact, PrepareError};
+use onrush_sandbox::{Confinement, SandboxFiles, SandboxImage, WritableImagePaths, WritablePaths, network_files};
 use onrush_system::DiskSpace;
 use onrush_types::{ArtifactRef, Digest, ImageRef};
 use rustix::process::Signal;
@@ -18,7 +19,6 @@ use tempfile::TempDir;
 
 use crate::{
     Config,
-    confine::{Confinement, SandboxFiles, SandboxImage, WritableImagePaths, WritablePaths, network_files},
     package::{PackageAccess, PackageArchive, PackageJoin, UnpackedPackage},
     scratch,
     script::PreparedScript,
@@ -98,7 +98,8 @@ impl VersionFiles {
             dependencies: self.dependencies.as_deref().map(UnpackedPackage::root),
             image: self.image.as_ref().map(|image| SandboxImage {
                 root: &image.root,
-                account: &image.account,
+                user: image.account.user,
+                group: image.account.group,
                 is_server: image.is_server,
                 ports: &image.ports.declared,
                 stop_signal: image.stop_signal.map(Signal::as_raw),

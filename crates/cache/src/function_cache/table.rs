@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Response, Uri, header};
 use onrush_invoke::SharingKey;
 use tokio::time::Instant;
 
-use super::hash_parts;
+use super::hash_fields;
 use crate::{
     cache_control::CacheControl,
     cacheability::ReplyHead,
@@ -35,13 +35,13 @@ impl EntryKey {
     /// For a response that the function stores itself.
     pub(super) fn named(EntryName { cache, url }: &EntryName) -> Self {
         // Quoted, because a name may contain the separator.
-        Self { resource: hash_parts(&["put", &format!("{cache:?}"), url]), variant: FIRST_KEY }
+        Self { resource: hash_fields(&["put", &format!("{cache:?}"), url]), variant: FIRST_KEY }
     }
 
     /// For an outgoing request. All headers count, except the directives for caches: a function sends the credentials
     /// of its users in headers of any name, and servers often omit these from `Vary`.
     pub(super) fn fetched(uri: &Uri, request: &HeaderMap) -> Self {
-        let resource = hash_parts(&["fetch", &uri.to_string()]);
+        let resource = hash_fields(&["fetch", &uri.to_string()]);
         let names = request.keys().filter(|name| ![header::CACHE_CONTROL, header::PRAGMA].contains(name));
         let mut names: Vec<_> = names.cloned().collect();
         names.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));

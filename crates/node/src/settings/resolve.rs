@@ -7,7 +7,7 @@ use std::{
 };
 
 use onrush_gossip::check_zone;
-use onrush_process::confine::Isolation;
+use onrush_sandbox::Isolation;
 use onrush_types::{Label, Roles};
 
 use super::{

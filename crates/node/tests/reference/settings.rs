@@ -131,7 +131,7 @@ fn add_tables(
     tables.insert(path.to_owned(), rows);
 }
 
-/// Resolves a type such as `onrush_wasm::Config`, `confine::Config` or `StorageConfig` to a struct of settings.
+/// Resolves a type such as `onrush_wasm::Config` or `StorageConfig` to a struct of settings.
 ///
 /// Imports and re-exports are not followed: of the structs with that name in the named modules, one of the current
 /// crate is preferred, then the outermost. A wrong match fails the test, because its keys differ from the defaults.

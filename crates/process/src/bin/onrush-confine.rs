@@ -1,5 +1,5 @@
 //! `onrush confine` as an executable of its own: it is small, so it starts faster than `onrush`.
 
 fn main() -> std::process::ExitCode {
-    onrush_process::confine::run_init()
+    onrush_sandbox::run_init()
 }

@@ -3,10 +3,10 @@
 
 use std::{net::Ipv4Addr, sync::Arc};
 
+use onrush_sandbox::PATTERN_ADDRESS;
 use tokio::net::UdpSocket;
 
 use super::ProgramEgress;
-use crate::confine::PATTERN_ADDRESS;
 
 const HEADER_BYTES: usize = 12;
 const TYPE_A: [u8; 2] = [0, 1];

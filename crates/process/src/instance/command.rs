@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use onrush_runtime::{CommandError, CommandEvent, CommandIo, CommandResult, CommandSpec};
+use onrush_sandbox::{CommandStreams, ProcessTree, ProgramHandle, RunningProgram, find_shell_exit_code, to_exit_code};
 use onrush_types::{Code, CodedError};
 use rustix::process::{Signal, kill_process, kill_process_group};
 use tokio::process::Child;
@@ -10,14 +11,12 @@ use tokio_util::sync::DropGuard;
 
 use super::{ProcessGroup, ProcessTemplate, command_pipes::CommandPipes};
 use crate::{
-    confine::{CommandStreams, ProgramHandle, RunningProgram, find_shell_exit_code, to_exit_code},
     freeze_guard::guard_group,
     local_api::LocalApi,
     memory_watch,
     metrics::{self, RunningProcess},
     orphan_reaper::TrackedGroup,
     process_command::{EndpointVariable, build_command, port_variables},
-    process_tree::ProcessTree,
     runtime_api_session::RuntimeApiSession,
     scratch::lost_data,
 };
@@ -45,7 +44,9 @@ pub(crate) async fn run_command(
     spec: &CommandSpec,
     io: &mut CommandIo,
 ) -> CommandResult {
-    let (streams, node_streams) = CommandStreams::open(spec.terminal.as_ref()).map_err(decline)?;
+    let (streams, node_streams) =
+        CommandStreams::open(spec.terminal.as_ref().map(|terminal| (terminal.rows, terminal.columns)))
+            .map_err(decline)?;
     let pipes = CommandPipes::new(node_streams, &template).map_err(decline)?;
     let mut process = match CommandProcess::start(&template, spec, streams, io).await? {
         Ok(process) => process,

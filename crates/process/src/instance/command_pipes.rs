@@ -4,6 +4,7 @@ use std::{io, os::fd::OwnedFd, sync::Arc};
 
 use bytes::Bytes;
 use onrush_runtime::{CommandEvent, CommandIo, LineWriter};
+use onrush_sandbox::NodeStreams;
 use onrush_types::LogStream;
 use tokio::{
     io::{Interest, unix::AsyncFd},
@@ -12,7 +13,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::ProcessTemplate;
-use crate::confine::NodeStreams;
 
 const CHUNK_BYTES: usize = 32 << 10;
 

@@ -8,6 +8,7 @@ use std::{
     },
 };
 
+use onrush_sandbox::StartClock;
 use parking_lot::Mutex;
 use tokio::{task::JoinHandle, time::Instant};
 
@@ -17,7 +18,6 @@ use crate::{
     readiness::{FAILING_PAGE_HINT, ReadinessCheck},
     scratch::lost_data,
     server_ports::open_ports,
-    start_clock::StartClock,
     start_warnings,
 };
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use onrush_sandbox::StartCost;
 use tokio::time::Instant;
-
-use crate::start_clock::StartCost;
 
 /// A start that waited for a core predicts the next one only up to this multiple of its own time.
 const MAX_SLOWDOWN: u32 = 4;

@@ -2,13 +2,13 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use onrush_sandbox::StartCost;
 use onrush_types::Backoff;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{compute_demand::ComputeDemand, pacing::StartPacing};
 use crate::{
     instance::{ProcessInstance, ProcessTemplate},
-    start_clock::StartCost,
     usage_meter::SampledUsage,
 };
 

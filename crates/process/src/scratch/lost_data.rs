@@ -7,15 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use onrush_sandbox::{ProgramHandle, Sandbox, TASK_ROOT, is_disposable, is_of_tools};
 use onrush_types::FunctionSpec;
 
-use super::{
-    ScratchEntry, covers_all, database_files,
-    disposable::{is_disposable, is_of_tools},
-    find_directory, format_line, join_lexically,
-};
+use super::{ScratchEntry, covers_all, database_files, find_directory, format_line, join_lexically};
 use crate::{
-    confine::{ProgramHandle, Sandbox, TASK_ROOT},
     instance::ProcessTemplate,
     version_files::{UnpackedImage, VersionFiles},
 };

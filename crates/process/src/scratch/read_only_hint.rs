@@ -4,12 +4,12 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use onrush_runtime::GuestLog;
+use onrush_sandbox::TASK_ROOT;
 use onrush_types::{InvocationId, LogStream};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{FILE_PREFIX, ScratchEntry, format_line};
-use crate::confine::TASK_ROOT;
 
 /// How programs report such a write: `EROFS`, and the error of a recursive `mkdir` in Node.js.
 const SIGNS: [&str; 3] = ["Read-only file system", "read-only file system", "no such file or directory, mkdir"];

@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Stdio};
 
-use onrush_process::confine::{Config, Confinement, Isolation, RunningProgram, Sandbox, SandboxFiles};
+use onrush_sandbox::{Config, Confinement, Isolation, RunningProgram, Sandbox, SandboxFiles};
 use onrush_tests::skip;
 use onrush_types::{ArtifactRef, Digest, FunctionSpec, IsolationLayer, RuntimeKind};
 use tokio::{io::AsyncReadExt, process::Command};

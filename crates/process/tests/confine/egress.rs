@@ -62,7 +62,7 @@ async fn the_node_listens_on_low_ports_of_a_sandbox_whose_program_has_no_capabil
     // No connection is made.
     spec.egress.push("https://api.invalid".to_owned());
     let package = bench.folder.path().join("package");
-    let files = onrush_process::confine::SandboxFiles { package: Some(&package), ..Default::default() };
+    let files = onrush_sandbox::SandboxFiles { package: Some(&package), ..Default::default() };
     bench.sandbox = bench.confinement.create_sandbox(&spec, files, bench.folder.path()).unwrap();
     let mut listeners = bench.sandbox.prepare_launch().await.unwrap().take_egress_listeners();
     let address = std::net::TcpListener::from(listeners.remove(1).socket.unwrap()).local_addr().unwrap();

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use onrush_process::confine::{Config, Confinement, Isolation, Sandbox, SandboxFiles};
-use onrush_runtime::PrepareError;
+use onrush_sandbox::{Config, Confinement, Isolation, Sandbox, SandboxError, SandboxFiles};
 use onrush_types::IsolationLayer;
 
 use super::bench::{INIT, function_spec};
@@ -12,8 +11,8 @@ use super::bench::{INIT, function_spec};
 fn refusal(confinement: &Confinement) -> String {
     let folder = tempfile::tempdir().unwrap();
     match confinement.create_sandbox(&function_spec(), SandboxFiles::default(), folder.path()) {
-        Err(PrepareError::Failed(why)) => why,
-        Err(PrepareError::Unfit(why)) => panic!("the function is not at fault: {why}"),
+        Err(SandboxError::Failed(why)) => why,
+        Err(SandboxError::Unfit(why)) => panic!("the function is not at fault: {why}"),
         Ok(_) => panic!("not refused"),
     }
 }
@@ -58,7 +57,7 @@ async fn egress_that_a_sandbox_cannot_provide_is_refused_unless_programs_are_not
     let folder = tempfile::tempdir().unwrap();
     for confinement in [available, Confinement::inspect_only(Isolation::Full)] {
         let refused = confinement.create_sandbox(&spec, SandboxFiles::default(), folder.path());
-        assert!(matches!(&refused, Err(PrepareError::Unfit(why)) if why.contains("egress")));
+        assert!(matches!(&refused, Err(SandboxError::Unfit(why)) if why.contains("egress")));
     }
     let unconfined = Confinement::none().create_sandbox(&spec, SandboxFiles::default(), folder.path());
     assert!(matches!(unconfined, Ok(Sandbox::Unconfined)));

@@ -6,7 +6,6 @@ use std::{
     path::Path,
 };
 
-use onrush_process::confine;
 use onrush_system::{DiskSpace, Inodes};
 use rustix::process::{Resource, getrlimit};
 
@@ -135,7 +134,7 @@ fn is_node_running() -> bool {
 /// Layers that isolate functions that are programs.
 async fn check_isolation() -> Vec<Finding> {
     let Ok(init) = std::env::current_exe() else { return Vec::new() };
-    let missing = confine::missing_sandbox_layers(&onrush_process::Config::default().confine, &init).await;
+    let missing = onrush_sandbox::missing_sandbox_layers(&onrush_sandbox::Config::default(), &init).await;
     if missing.is_empty() {
         return vec![Finding::ok("isolation", "programs can run in sandboxes")];
     }

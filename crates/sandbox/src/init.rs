@@ -25,7 +25,7 @@ use rustix::{
     thread::CapabilitySet,
 };
 
-use super::{
+use crate::{
     CommandStreams, TASK_ROOT,
     bubblewrap::WRITABLE_PACKAGE_PATH,
     data_limit::limit_data,
@@ -45,7 +45,7 @@ use super::{
 const FAILED: u8 = 125;
 
 /// Where programs without an image may write.
-pub(crate) const TEMPORARY_FOLDERS: [&str; 2] = ["/tmp", "/dev/shm"];
+pub const TEMPORARY_FOLDERS: [&str; 2] = ["/tmp", "/dev/shm"];
 
 /// How often the first process of a sandbox reaps orphans.
 const REAP_INTERVAL: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
@@ -76,7 +76,7 @@ pub fn run_init() -> ExitCode {
     })
 }
 
-pub(super) fn close_files_except(kept: &[RawFd]) {
+pub(crate) fn close_files_except(kept: &[RawFd]) {
     let open = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
     let open = open.filter_map(|file| file.file_name().to_str()?.parse::<RawFd>().ok());
     // Collected before the first is closed, because the folder is one of them. It is closed already by then.
@@ -259,13 +259,13 @@ fn restrict(request: &InitRequest, scopes_signals: bool) -> Result<&ProgramComma
 }
 
 /// Why a program does not start, with the usual causes.
-pub(super) fn describe_start_error(error: &io::Error) -> String {
+pub(crate) fn describe_start_error(error: &io::Error) -> String {
     let script = "a script with Unix line ends whose #! names an installed interpreter";
     format!("{error} (is it executable, and a program for this machine or {script}?)")
 }
 
 /// The exit code that a shell has for the same reason: 127 for a missing program, 126 for one that is not executable.
-pub(crate) fn find_shell_exit_code(why: &str) -> Option<u8> {
+pub fn find_shell_exit_code(why: &str) -> Option<u8> {
     let codes = [(Errno::NOENT, 127), (Errno::NOTDIR, 127), (Errno::ACCESS, 126), (Errno::NOEXEC, 126)];
     codes.into_iter().find(|(errno, _)| why == describe_start_error(&io::Error::from(*errno))).map(|(_, code)| code)
 }
@@ -374,7 +374,7 @@ fn serve_connections(pid: Pid, stop_signal: Signal, control: &UnixStream) -> io:
 }
 
 /// As a shell has it: 128 and the number of a signal if that has ended the process.
-pub(crate) fn to_exit_code(status: ExitStatus) -> u8 {
+pub fn to_exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(FAILED)
 }
@@ -399,7 +399,7 @@ fn begin_connect(server: SocketAddr) -> rustix::io::Result<OwnedFd> {
 }
 
 /// Sends one byte, together with open files.
-pub(super) fn send(control: impl AsFd, byte: u8, files: &[BorrowedFd<'_>]) -> io::Result<()> {
+pub(crate) fn send(control: impl AsFd, byte: u8, files: &[BorrowedFd<'_>]) -> io::Result<()> {
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     if !files.is_empty() && !ancillary.push(SendAncillaryMessage::ScmRights(files)) {

@@ -27,13 +27,13 @@ const SOCKET_FAMILIES: [i32; 3] = [libc::AF_UNIX, libc::AF_INET, libc::AF_INET6]
 const TERMINAL_INPUT: [u64; 2] = [libc::TIOCSTI, libc::TIOCLINUX];
 
 /// Restricts this thread and the program that it becomes.
-pub(super) fn restrict(allows_chroot: bool) -> Result<(), String> {
+pub(crate) fn restrict(allows_chroot: bool) -> Result<(), String> {
     apply(compile_filter(allows_chroot))
 }
 
 /// Adds what the entry points of images expect. Call it after [`restrict`]: of several filters that deny a call, the
 /// newest one decides the error. No filter can allow what another one denies.
-pub(super) fn adapt_to_image() -> Result<(), String> {
+pub(crate) fn adapt_to_image() -> Result<(), String> {
     apply(compile_user_filter())?;
     apply(compile_audit_filter())
 }

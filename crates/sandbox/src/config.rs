@@ -72,7 +72,7 @@ const READABLE: [&str; 26] = [
 
 impl Config {
     /// `readable` and `also-readable`, with patterns replaced by the paths that exist now. Blocks.
-    pub(super) fn readable_paths(&self) -> Vec<PathBuf> {
+    pub(crate) fn readable_paths(&self) -> Vec<PathBuf> {
         let mut paths = Vec::new();
         for path in self.readable.iter().chain(&self.also_readable).flat_map(|path| expand_pattern(path)) {
             // Bubblewrap fails if it has to create a link twice.

@@ -11,7 +11,6 @@ use std::{
     process::Command,
 };
 
-use onrush_runtime::Terminal;
 use rustix::{
     fs::{Mode, OFlags, fchmod},
     process::{ioctl_tiocsctty, setsid},
@@ -19,29 +18,31 @@ use rustix::{
 };
 
 /// The node's ends.
-pub(crate) struct NodeStreams {
-    pub(crate) stdin: OwnedFd,
-    pub(crate) stdout: OwnedFd,
+pub struct NodeStreams {
+    /// What the command reads.
+    pub stdin: OwnedFd,
+    /// What it writes.
+    pub stdout: OwnedFd,
     /// None with a terminal, which has one output.
-    pub(crate) stderr: Option<OwnedFd>,
+    pub stderr: Option<OwnedFd>,
 }
 
 /// The command's standard input, output and error.
-pub(crate) struct CommandStreams(pub(super) [OwnedFd; 3]);
+pub struct CommandStreams(pub(crate) [OwnedFd; 3]);
 
 impl CommandStreams {
-    /// Both ends of new streams.
-    pub(crate) fn open(terminal: Option<&Terminal>) -> io::Result<(Self, NodeStreams)> {
+    /// Both ends of new streams: a terminal with these rows and columns, or pipes.
+    pub fn open(terminal: Option<(u16, u16)>) -> io::Result<(Self, NodeStreams)> {
         terminal.map_or_else(open_pipes, open_terminal)
     }
 
-    pub(super) fn as_fds(&self) -> [BorrowedFd<'_>; 3] {
+    pub(crate) fn as_fds(&self) -> [BorrowedFd<'_>; 3] {
         self.0.each_ref().map(|file| file.as_fd())
     }
 
     /// Gives the streams to a command, which gets a session of its own. A terminal becomes its controlling one, for
     /// Ctrl-C and `/dev/tty`.
-    pub(super) fn attach(self, command: &mut Command) {
+    pub(crate) fn attach(self, command: &mut Command) {
         let [stdin, stdout, stderr] = self.0;
         let is_terminal = stdin.is_terminal();
         command.stdin(stdin).stdout(stdout).stderr(stderr);
@@ -70,9 +71,9 @@ fn open_pipes() -> io::Result<(CommandStreams, NodeStreams)> {
     Ok((streams, NodeStreams { stdin: input.into(), stdout: output.into(), stderr: Some(errors.into()) }))
 }
 
-fn open_terminal(terminal: &Terminal) -> io::Result<(CommandStreams, NodeStreams)> {
+fn open_terminal((rows, columns): (u16, u16)) -> io::Result<(CommandStreams, NodeStreams)> {
     let master = rustix::fs::open("/dev/ptmx", OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty())?;
-    tcsetwinsize(&master, Winsize { ws_row: terminal.rows, ws_col: terminal.columns, ws_xpixel: 0, ws_ypixel: 0 })?;
+    tcsetwinsize(&master, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })?;
     // SAFETY: The descriptor is open, and the call takes no pointer.
     if unsafe { libc::unlockpt(master.as_raw_fd()) } != 0 {
         return Err(io::Error::last_os_error());

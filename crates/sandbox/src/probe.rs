@@ -5,7 +5,7 @@ use std::{ffi::OsString, path::Path, process::Stdio};
 use onrush_types::IsolationLayer;
 use tokio::{process::Command, time::timeout};
 
-use super::{
+use crate::{
     Config, INIT_ARGUMENT, MissingLayer,
     bubblewrap::{self, BubblewrapOptions, SandboxUser},
     cgroups::ProgramCgroups,
@@ -14,17 +14,17 @@ use super::{
 };
 
 /// The result of all probes.
-pub(super) struct HostSupport {
-    pub(super) missing: Vec<MissingLayer>,
-    pub(super) cgroups: Option<ProgramCgroups>,
-    pub(super) bubblewrap: BubblewrapOptions,
+pub(crate) struct HostSupport {
+    pub(crate) missing: Vec<MissingLayer>,
+    pub(crate) cgroups: Option<ProgramCgroups>,
+    pub(crate) bubblewrap: BubblewrapOptions,
 }
 
 /// Size of `/tmp` during a probe. Small, but enough for bubblewrap to mount it.
 const TMP_BYTES: u64 = 1 << 20;
 
 /// Probes all layers, one after the other.
-pub(super) async fn probe_host(config: &Config, init: &Path) -> HostSupport {
+pub(crate) async fn probe_host(config: &Config, init: &Path) -> HostSupport {
     // First, so that no process is started in a control group that another node wants to leave.
     let cgroups = tokio::task::spawn_blocking(ProgramCgroups::claim).await;
     let bubblewrap = probe_bubblewrap(config).await;
@@ -35,7 +35,7 @@ pub(super) async fn probe_host(config: &Config, init: &Path) -> HostSupport {
 }
 
 /// Probes the layers of a sandbox: all except cgroups, which a process can probe only by changing them.
-pub(super) async fn probe_sandbox(config: &Config, options: BubblewrapOptions, init: &Path) -> Vec<MissingLayer> {
+pub(crate) async fn probe_sandbox(config: &Config, options: BubblewrapOptions, init: &Path) -> Vec<MissingLayer> {
     let mut missing = Vec::new();
     let mut add_missing = |layer, why| missing.push(MissingLayer { layer, why });
     let user = SandboxUser { id: config.first_user, is_host_user: rustix::process::geteuid().is_root() };
@@ -59,7 +59,7 @@ pub(super) async fn probe_sandbox(config: &Config, options: BubblewrapOptions, i
     missing
 }
 
-pub(super) async fn probe_bubblewrap(config: &Config) -> BubblewrapOptions {
+pub(crate) async fn probe_bubblewrap(config: &Config) -> BubblewrapOptions {
     let mut command = Command::new(&config.bubblewrap);
     command.arg("--version").env_clear().stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
     let output = timeout(config.start_timeout, async { spawn_program(&mut command)?.wait_with_output().await }).await;

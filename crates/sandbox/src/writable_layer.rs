@@ -13,7 +13,7 @@ use nix::sched::{CloneFlags, unshare};
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_bind, mount_remount, unmount};
 use serde::{Deserialize, Serialize};
 
-use super::{
+use crate::{
     TASK_ROOT,
     bubblewrap::{LAYER_PATH, WRITABLE_PACKAGE_PATH},
     protocol::WritablePackage,
@@ -42,39 +42,39 @@ pub struct WritablePath {
 
 impl WritablePaths {
     /// Whether a relative path without links is writable.
-    pub(crate) fn contains(&self, path: &Path) -> bool {
+    pub fn contains(&self, path: &Path) -> bool {
         match self {
             Self::All => true,
             Self::Listed(paths) => paths.iter().any(|listed| path.starts_with(&listed.path)),
         }
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         matches!(self, Self::Listed(paths) if paths.is_empty())
     }
 
     /// Whether the sandbox has [`WRITABLE_PACKAGE_PATH`].
-    pub(super) const fn is_partial(&self) -> bool {
+    pub(crate) const fn is_partial(&self) -> bool {
         matches!(self, Self::Listed(paths) if !paths.is_empty())
     }
 }
 
 /// The upper folders of the overlays, which have only the files that the program writes.
 #[derive(Default)]
-pub(super) struct LayerChanges {
-    pub(super) image: Option<File>,
-    pub(super) package: Option<File>,
+pub(crate) struct LayerChanges {
+    pub(crate) image: Option<File>,
+    pub(crate) package: Option<File>,
 }
 
 /// Mounts an empty layer, and makes it the working directory.
-pub(super) fn mount_layer(bytes: u64) -> io::Result<()> {
+pub(crate) fn mount_layer(bytes: u64) -> io::Result<()> {
     let size = CString::new(format!("size={bytes}"))?;
     mount("tmpfs", LAYER_PATH, "tmpfs", FLAGS, &*size)?;
     std::env::set_current_dir(LAYER_PATH)
 }
 
 /// Mounts the layer of a sandbox without an image. Programs cannot reach its root folder.
-pub(super) fn mount_for_package(package: &WritablePackage, host_user: Option<u32>) -> io::Result<LayerChanges> {
+pub(crate) fn mount_for_package(package: &WritablePackage, host_user: Option<u32>) -> io::Result<LayerChanges> {
     // Bubblewrap may have created a second user namespace, whose capabilities do not apply to the current mounts.
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount_layer(package.writable_bytes)?;
@@ -86,7 +86,7 @@ pub(super) fn mount_for_package(package: &WritablePackage, host_user: Option<u32
 }
 
 /// Makes these paths of the package writable. The working directory is the layer. Returns the folder with the changes.
-pub(super) fn mount_package(writable: &WritablePaths, host_user: Option<u32>) -> io::Result<Option<File>> {
+pub(crate) fn mount_package(writable: &WritablePaths, host_user: Option<u32>) -> io::Result<Option<File>> {
     match writable {
         WritablePaths::All => mount_overlay(TASK_ROOT, "package", TASK_ROOT, host_user)?,
         WritablePaths::Listed(paths) if paths.is_empty() => return Ok(None),
@@ -122,7 +122,7 @@ fn redirect_path(WritablePath { path, is_file }: &WritablePath, host_user: Optio
 }
 
 /// Mounts `lower` at `target`, with its changes in a new folder `upper` of the working directory.
-pub(super) fn mount_overlay(lower: &str, upper: &str, target: &str, host_user: Option<u32>) -> io::Result<()> {
+pub(crate) fn mount_overlay(lower: &str, upper: &str, target: &str, host_user: Option<u32>) -> io::Result<()> {
     create_folder(upper, host_user)?;
     create_folder(format!("{upper}.work"), None)?;
 
@@ -133,7 +133,7 @@ pub(super) fn mount_overlay(lower: &str, upper: &str, target: &str, host_user: O
 }
 
 /// Creates a folder whose permissions do not depend on the umask.
-pub(super) fn create_folder(path: impl AsRef<Path>, owner: Option<u32>) -> io::Result<()> {
+pub(crate) fn create_folder(path: impl AsRef<Path>, owner: Option<u32>) -> io::Result<()> {
     fs::create_dir(&path)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755))?;
     chown(path, owner, owner)

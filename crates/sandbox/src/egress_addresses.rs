@@ -12,10 +12,10 @@ use onrush_types::EgressRule;
 const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 
 /// The address of all names that only a pattern allows.
-pub(crate) const PATTERN_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 100, 255, 1);
+pub const PATTERN_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 100, 255, 1);
 
 /// Marks the argument of the init process that asks for a UDP socket.
-pub(super) const UDP_PREFIX: &str = "udp:";
+pub(crate) const UDP_PREFIX: &str = "udp:";
 
 /// Where the node relays the connections that it accepts on an address of a sandbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,14 +51,14 @@ impl fmt::Display for EgressDestination {
 
 /// An address on which the node accepts connections.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct EgressAddress {
-    pub(super) address: SocketAddrV4,
-    pub(super) destination: EgressDestination,
+pub(crate) struct EgressAddress {
+    pub(crate) address: SocketAddrV4,
+    pub(crate) destination: EgressDestination,
 }
 
 impl EgressAddress {
     /// How the init process is told to listen on it.
-    pub(super) fn to_argument(&self) -> String {
+    pub(crate) fn to_argument(&self) -> String {
         let prefix = if self.destination == EgressDestination::NameServer { UDP_PREFIX } else { "" };
         format!("{prefix}{}", self.address)
     }
@@ -66,9 +66,9 @@ impl EgressAddress {
 
 /// All addresses of a sandbox that stand for other hosts.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct EgressAddresses {
+pub(crate) struct EgressAddresses {
     names: Vec<(String, Ipv4Addr)>,
-    pub(super) all: Vec<EgressAddress>,
+    pub(crate) all: Vec<EgressAddress>,
 }
 
 impl EgressAddresses {
@@ -77,7 +77,7 @@ impl EgressAddresses {
     ///
     /// # Errors
     /// An entry that is of no use to an isolated program.
-    pub(super) fn new(egress: &[String]) -> Result<Self, String> {
+    pub(crate) fn new(egress: &[String]) -> Result<Self, String> {
         let mut addresses = Self::default();
         if !egress.is_empty() {
             // Any free port.
@@ -136,12 +136,12 @@ impl EgressAddresses {
 
     /// A server cannot listen on all addresses if the node listens on its port at one of them. Port 80 is left free
     /// even if the image does not declare it; plain HTTP then needs the proxy.
-    pub(super) fn leave_ports_to_image(&mut self, ports: &[u16]) {
+    pub(crate) fn leave_ports_to_image(&mut self, ports: &[u16]) {
         self.all.retain(|egress| egress.address.port() != 80 && !ports.contains(&egress.address.port()));
     }
 
     /// The same for the `port` of a server without an image.
-    pub(super) fn leave_port_to_package(&mut self, port: u16) {
+    pub(crate) fn leave_port_to_package(&mut self, port: u16) {
         self.all.retain(|egress| egress.address.port() != port);
     }
 
@@ -153,12 +153,12 @@ impl EgressAddresses {
     }
 
     /// The lines of `/etc/hosts`.
-    pub(super) fn hosts_file(&self) -> String {
+    pub(crate) fn hosts_file(&self) -> String {
         self.names.iter().map(|(name, address)| format!("{address} {name}\n")).collect()
     }
 
     /// Whether the sandbox needs the capability to listen on low ports.
-    pub(super) fn has_low_port(&self) -> bool {
+    pub(crate) fn has_low_port(&self) -> bool {
         self.all.iter().any(|egress| (1..FIRST_UNPRIVILEGED_PORT).contains(&egress.address.port()))
     }
 }

@@ -15,7 +15,7 @@ use rustix::{
     thread::{CapabilitySets, capabilities, set_capabilities, set_keep_capabilities},
 };
 
-use super::{
+use crate::{
     bubblewrap::IMAGE_PATH,
     privileges::switch_user,
     protocol::ImageRequest,
@@ -25,7 +25,7 @@ use super::{
 
 /// Mounts the image with a writable layer in memory, and enters it. `host_user` owns the files on a node that runs as
 /// root.
-pub(super) fn enter(
+pub(crate) fn enter(
     image: &ImageRequest,
     package: Option<&WritablePaths>,
     host_user: Option<u32>,
@@ -81,7 +81,7 @@ fn copy_devices(host_user: Option<u32>) -> io::Result<()> {
 
 /// Becomes the image's user, in a user namespace that shows the owner of the files under the id that the image expects.
 /// The process then has all capabilities of that namespace, and must drop them.
-pub(super) fn become_account(image: &ImageRequest, host_user: Option<u32>) -> io::Result<()> {
+pub(crate) fn become_account(image: &ImageRequest, host_user: Option<u32>) -> io::Result<()> {
     if let Some(user) = host_user {
         // Some hosts let only processes with capabilities create user namespaces.
         set_keep_capabilities(true)?;

@@ -14,7 +14,7 @@ const NEWEST_ABI: ABI = ABI::V6;
 
 /// Restricts this thread and the program that it becomes: they can open `readable` paths, `/proc` and `/dev`, and
 /// write only to `writable` paths and to devices. With `scopes_signals`, they can signal only their descendants.
-pub(super) fn restrict(readable: &[PathBuf], writable: &[&str], scopes_signals: bool) -> Result<(), String> {
+pub(crate) fn restrict(readable: &[PathBuf], writable: &[&str], scopes_signals: bool) -> Result<(), String> {
     let status = enforce(readable, writable, scopes_signals).map_err(|error| error.to_string())?;
     match status {
         RulesetStatus::FullyEnforced | RulesetStatus::PartiallyEnforced => Ok(()),

@@ -11,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
+use crate::{
     CommandStreams, Sandbox, TASK_ROOT,
     cgroups::ProgramCgroup,
     egress_addresses::EgressDestination,
@@ -19,8 +19,8 @@ use super::{
     init_process::{InitProcess, receive, spawn_program},
     protocol::{InitRequest, PortRequest, ProgramCommand, loopback},
     sandbox::ConfinedSandbox,
+    start_clock::bound_own_time,
 };
-use crate::start_clock::bound_own_time;
 
 /// A process before its program is started. None if it will run without a sandbox.
 pub struct Launch(Option<PreparedProcess>);
@@ -63,10 +63,11 @@ pub struct ProgramHandle {
 }
 
 /// An open folder that has only files which a program has written.
-pub(crate) struct WrittenFolder {
-    pub(crate) file: OwnedFd,
+pub struct WrittenFolder {
+    /// The folder itself.
+    pub file: OwnedFd,
     /// Where the program sees them.
-    pub(crate) path: &'static str,
+    pub path: &'static str,
 }
 
 /// How the node connects to the ports of a program.
@@ -142,7 +143,7 @@ impl Launch {
     }
 
     /// Lets the node see which files the program writes ([`ProgramHandle::written_folders`]).
-    pub(crate) fn share_written_folders(&mut self) {
+    pub fn share_written_folders(&mut self) {
         if let Some(process) = &mut self.0 {
             process.request.shares_layer = true;
         }
@@ -159,7 +160,7 @@ impl Launch {
     }
 
     /// Starts a one-off command with these streams. The init process stays with it, and is the sandbox's first one.
-    pub(crate) async fn start_command(
+    pub async fn start_command(
         mut self,
         mut command: Command,
         streams: CommandStreams,
@@ -291,12 +292,12 @@ impl ProgramHandle {
     }
 
     /// SIGTERM, or the `STOPSIGNAL` of its image.
-    pub(crate) const fn stop_signal(&self) -> Signal {
+    pub const fn stop_signal(&self) -> Signal {
         self.stop_signal
     }
 
     /// Empty unless they were shared before the start.
-    pub(crate) fn written_folders(&self) -> &[WrittenFolder] {
+    pub fn written_folders(&self) -> &[WrittenFolder] {
         &self.written_folders
     }
 
@@ -304,7 +305,7 @@ impl ProgramHandle {
     ///
     /// # Errors
     /// `ResourceBusy` if the program has one of its files open for writing.
-    pub(crate) async fn make_image_read_only(&self) -> io::Result<()> {
+    pub async fn make_image_read_only(&self) -> io::Result<()> {
         let Some(socket) = self.remounter.lock().await.take() else { return Ok(()) };
         let socket = std::os::unix::net::UnixStream::from(socket);
         socket.set_nonblocking(true)?;

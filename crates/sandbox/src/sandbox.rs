@@ -8,15 +8,14 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use onrush_image::ImageAccount;
-use onrush_runtime::PrepareError;
 use onrush_types::FunctionSpec;
 use tempfile::TempDir;
 
-use super::{
-    Confinement, Isolation, Layers, Mode, WritableImagePaths, WritablePaths,
+use crate::{
+    Confinement, Isolation, WritableImagePaths, WritablePaths,
     bubblewrap::{self, IMAGE_PATH, SandboxContent, SandboxUser, WRITABLE_PACKAGE_PATH},
     cgroups::CgroupLimits,
+    confinement::{Layers, Mode},
     egress_addresses::EgressAddresses,
     etc_files::write_etc,
     protocol::{ImageRequest, InitRequest, ProcessLimits, WritablePackage},
@@ -29,14 +28,23 @@ pub const TASK_ROOT: &str = "/var/task";
 pub const DEPENDENCIES_ROOT: &str = "/opt/dependencies";
 
 /// Where a script sees its engine.
-pub(crate) const ENGINE_PATH: &str = "/opt/dependencies/engine";
+pub const ENGINE_PATH: &str = "/opt/dependencies/engine";
 
 /// Where that engine keeps compiled code.
-pub(crate) const ENGINE_CACHE: &str = "/tmp/cache";
+pub const ENGINE_CACHE: &str = "/tmp/cache";
 
 /// Without a control group, a process may reserve this much more than its memory, for the stacks of threads and for
 /// buffers that it does not touch. The limit only stops allocations that outrun the node's checks of resident memory.
 const RESERVED_BYTES: u64 = 2 << 30;
+
+/// Why a version has no sandbox.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SandboxError {
+    /// The version can run on no node.
+    Unfit(String),
+    /// This node cannot isolate it.
+    Failed(String),
+}
 
 /// Where the processes of a version run.
 pub enum Sandbox {
@@ -78,7 +86,9 @@ pub struct SandboxImage<'a> {
     /// Its files, with the mount points of [`SandboxFiles::mounts`].
     pub root: &'a Path,
     /// The user that it runs as.
-    pub account: &'a ImageAccount,
+    pub user: u32,
+    /// The group of that user.
+    pub group: u32,
     /// Whether it is an HTTP server, with which the init process stays.
     pub is_server: bool,
     /// Ports on which it may listen on all addresses. The sandbox does not use them for other hosts.
@@ -91,13 +101,13 @@ pub struct SandboxImage<'a> {
 
 /// The parameters with which the processes of a version are isolated.
 pub struct ConfinedSandbox {
-    pub(super) layers: Arc<Layers>,
+    pub(crate) layers: Arc<Layers>,
     /// The arguments of bubblewrap.
-    pub(super) arguments: Vec<OsString>,
+    pub(crate) arguments: Vec<OsString>,
     /// The request to the init process, without a program.
-    pub(super) request: InitRequest,
-    pub(super) cgroup_limits: CgroupLimits,
-    pub(super) egress: EgressAddresses,
+    pub(crate) request: InitRequest,
+    pub(crate) cgroup_limits: CgroupLimits,
+    pub(crate) egress: EgressAddresses,
     /// Bubblewrap mounts these files for each process. An image has its own.
     _etc: Option<TempDir>,
 }
@@ -109,12 +119,12 @@ impl Sandbox {
     }
 
     /// The same for its dependencies.
-    pub(crate) fn dependencies_root<'a>(&self, dependencies: &'a Path) -> &'a Path {
+    pub fn dependencies_root<'a>(&self, dependencies: &'a Path) -> &'a Path {
         if matches!(self, Self::Confined(_)) { Path::new(DEPENDENCIES_ROOT) } else { dependencies }
     }
 
     /// The limit of resident memory that the node has to enforce, because no control group does.
-    pub(crate) fn watched_memory(&self) -> Option<u64> {
+    pub fn watched_memory(&self) -> Option<u64> {
         match self {
             Self::Confined(sandbox) if sandbox.layers.cgroups.is_none() => Some(sandbox.cgroup_limits.memory),
             Self::Confined(_) | Self::Unconfined | Self::InspectOnly => None,
@@ -124,7 +134,7 @@ impl Sandbox {
 
 impl<'a> SandboxFiles<'a> {
     /// The folders of the node, each with the path at which programs see it.
-    pub(super) fn folders(&self) -> impl Iterator<Item = (&'a Path, &'static str)> {
+    pub(crate) fn folders(&self) -> impl Iterator<Item = (&'a Path, &'static str)> {
         let package = self.package.map(|folder| (folder, TASK_ROOT));
         package.into_iter().chain(self.dependencies.map(|folder| (folder, DEPENDENCIES_ROOT)))
     }
@@ -148,37 +158,37 @@ impl Confinement {
         spec: &FunctionSpec,
         files: SandboxFiles<'_>,
         folder: &Path,
-    ) -> Result<Sandbox, PrepareError> {
+    ) -> Result<Sandbox, SandboxError> {
         // Without isolation, programs use the network of the host.
         let egress: &[String] = if self.isolation == Isolation::None { &[] } else { &spec.egress };
-        let mut egress = EgressAddresses::new(egress).map_err(PrepareError::Unfit)?;
+        let mut egress = EgressAddresses::new(egress).map_err(SandboxError::Unfit)?;
         if let Some(image) = files.image {
             egress.leave_ports_to_image(image.ports);
         } else if let Some(port) = spec.process.port {
             egress.leave_port_to_package(port);
         }
         match &self.mode {
-            Mode::Unconfined(_) if files.image.is_some() => Err(PrepareError::Failed(self.refusal())),
+            Mode::Unconfined(_) if files.image.is_some() => Err(SandboxError::Failed(self.refusal())),
             Mode::Unconfined(_) => Ok(Sandbox::Unconfined),
             Mode::InspectOnly => Ok(Sandbox::InspectOnly),
-            Mode::Refused => Err(PrepareError::Failed(self.refusal())),
+            Mode::Refused => Err(SandboxError::Failed(self.refusal())),
             Mode::Confined(layers) => {
                 let confined = ConfinedSandbox::new(layers, spec, egress, files, folder);
                 let confined = confined
-                    .map_err(|error| PrepareError::Failed(format!("cannot create the function's sandbox: {error}")))?;
+                    .map_err(|error| SandboxError::Failed(format!("cannot create the function's sandbox: {error}")))?;
                 Ok(Sandbox::Confined(Box::new(confined)))
             }
         }
     }
 
     /// The user and group of the files of images and of writable packages; none for the node's own.
-    pub(crate) fn shared_owner(&self) -> Option<u32> {
+    pub fn shared_owner(&self) -> Option<u32> {
         let Mode::Confined(layers) = &self.mode else { return None };
         layers.shared_owner()
     }
 
     /// Whether programs run in sandboxes.
-    pub(crate) const fn has_sandbox(&self) -> bool {
+    pub const fn has_sandbox(&self) -> bool {
         matches!(self.mode, Mode::Confined(_))
     }
 
@@ -222,8 +232,8 @@ impl ConfinedSandbox {
                 data_bytes: (!has_cgroups).then_some(memory + RESERVED_BYTES),
             },
             image: files.image.map(|image| ImageRequest {
-                user: image.account.user,
-                group: image.account.group,
+                user: image.user,
+                group: image.group,
                 writable_bytes: tmp_bytes,
                 mounts: files
                     .mounts(image.writable.is_some_and(|it| !it.scratch.is_empty()))

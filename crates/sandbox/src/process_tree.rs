@@ -21,7 +21,7 @@ const CLOCK_TICK: Duration = Duration::from_millis(10);
 
 /// The processes of a program at one moment, parents before their children.
 #[derive(Default)]
-pub(crate) struct ProcessTree(Vec<TreeProcess>);
+pub struct ProcessTree(Vec<TreeProcess>);
 
 struct TreeProcess {
     pid: Pid,
@@ -31,16 +31,18 @@ struct TreeProcess {
 
 /// What the scheduler has counted for a thread since its start.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct ThreadTimes {
-    pub(crate) computing: Duration,
+pub struct ThreadTimes {
+    /// Time on a core.
+    pub computing: Duration,
     /// Time in which it was ready to run, and waited for a core.
-    pub(crate) run_delay: Duration,
+    pub run_delay: Duration,
     /// It has a core, or waits for one.
-    pub(crate) is_runnable: bool,
+    pub is_runnable: bool,
 }
 
 impl ProcessTree {
-    pub(crate) fn read(root: Pid) -> Self {
+    /// The present descendants of this process.
+    pub fn read(root: Pid) -> Self {
         let mut processes = Vec::new();
         let mut pending = vec![(root, None)];
         let mut threads_left = MAX_THREADS;
@@ -60,12 +62,13 @@ impl ProcessTree {
         Self(processes)
     }
 
-    pub(crate) fn pids(&self) -> impl Iterator<Item = Pid> {
+    /// The ids of all processes.
+    pub fn pids(&self) -> impl Iterator<Item = Pid> {
         self.0.iter().map(|process| process.pid)
     }
 
     /// The times of all threads, by their ids. Empty if the kernel does not count them.
-    pub(crate) fn thread_times(&self) -> impl Iterator<Item = (u32, ThreadTimes)> {
+    pub fn thread_times(&self) -> impl Iterator<Item = (u32, ThreadTimes)> {
         self.threads().filter_map(|(pid, thread)| {
             let (computing, run_delay) = read_schedstat(pid, thread)?;
             let is_runnable = parse_state(&read_file(pid, &format!("task/{thread}/stat"))) == Some('R');
@@ -74,7 +77,7 @@ impl ProcessTree {
     }
 
     /// Only [`ThreadTimes::run_delay`], for half the cost.
-    pub(crate) fn run_delays(&self) -> impl Iterator<Item = (u32, Duration)> {
+    pub fn run_delays(&self) -> impl Iterator<Item = (u32, Duration)> {
         self.threads().filter_map(|(pid, thread)| Some((thread, read_schedstat(pid, thread)?.1)))
     }
 
@@ -83,13 +86,13 @@ impl ProcessTree {
     }
 
     /// The processor time of all processes, and of the children that they have waited for.
-    pub(crate) fn processor_time(&self) -> Duration {
+    pub fn processor_time(&self) -> Duration {
         self.pids().filter_map(|pid| parse_processor_time(&read_file(pid, "stat"))).sum()
     }
 
     /// Whether a process has a child that runs the same executable, as the master of a pre-fork server does. Shells
     /// do not count: they only wait for their children.
-    pub(crate) fn has_workers(&self) -> bool {
+    pub fn has_workers(&self) -> bool {
         self.0.iter().any(|process| {
             process.parent.is_some_and(|parent| executable(parent) == executable(process.pid)) && !is_shell(process.pid)
         })
@@ -97,7 +100,7 @@ impl ProcessTree {
 
     /// The processes that a signal for the program would miss, because only shells without a handler for it are above
     /// them. `init` is the root, if that is not the program itself.
-    pub(crate) fn behind_shells(&self, init: Option<Pid>, signal: Signal) -> Vec<Pid> {
+    pub fn behind_shells(&self, init: Option<Pid>, signal: Signal) -> Vec<Pid> {
         let mut shells = Vec::new();
         let mut behind = Vec::new();
         for &TreeProcess { pid, parent, .. } in &self.0 {
@@ -112,13 +115,13 @@ impl ProcessTree {
     }
 
     /// The command of each process, with NUL between its words.
-    pub(crate) fn command_lines(&self) -> impl Iterator<Item = String> {
+    pub fn command_lines(&self) -> impl Iterator<Item = String> {
         let lines = self.pids().filter_map(|pid| fs::read(folder_of(pid).join("cmdline")).ok());
         lines.map(|line| String::from_utf8_lossy(&line).into_owned())
     }
 
     /// The regular files that processes have opened for writing on the mount that is their root.
-    pub(crate) fn files_open_for_writing(&self) -> Vec<PathBuf> {
+    pub fn files_open_for_writing(&self) -> Vec<PathBuf> {
         let mount_of =
             |path: &Path| statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID).ok().map(|it| it.stx_mnt_id);
         let mut files = BTreeSet::new();
@@ -136,12 +139,12 @@ impl ProcessTree {
     }
 
     /// The memory that all processes use, without files that they have mapped.
-    pub(crate) fn anonymous_bytes(&self) -> u64 {
+    pub fn anonymous_bytes(&self) -> u64 {
         self.pids().filter_map(resident_bytes).sum()
     }
 
     /// The same, but a page that several processes share counts once. Blocks.
-    pub(crate) fn proportional_bytes(&self) -> u64 {
+    pub fn proportional_bytes(&self) -> u64 {
         let of_process = |pid| sum_sizes(&read_file(pid, "smaps_rollup"), ["Pss_Anon:", "Pss_Shmem:"]);
         self.pids().filter_map(|pid| of_process(pid).or_else(|| resident_bytes(pid))).sum()
     }
@@ -173,7 +176,7 @@ fn sum_sizes(text: &str, names: [&str; 2]) -> Option<u64> {
 }
 
 /// Whether the process exists and is not a zombie.
-pub(crate) fn is_alive(pid: Pid) -> bool {
+pub fn is_alive(pid: Pid) -> bool {
     parse_state(&read_file(pid, "stat")).is_some_and(|state| !matches!(state, 'Z' | 'X'))
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Such places of the operating system.
-pub(super) const DISPOSABLE_FOLDERS: [&str; 8] =
+pub const DISPOSABLE_FOLDERS: [&str; 8] =
     ["/dev/shm", "/run", "/tmp", "/var/cache", "/var/lock", "/var/log", "/var/run", "/var/tmp"];
 
 /// Where Debian's nginx buffers bodies, and where Tomcat compiles pages.
@@ -40,7 +40,8 @@ const MAX_FOUND: usize = 64;
 /// Maximum number of entries that it reads.
 const MAX_ENTRIES: usize = 100_000;
 
-pub(super) fn is_disposable(folder: &Path) -> bool {
+/// Whether a folder is usually for temporary files, caches or logs. Its path is absolute and has no `..`.
+pub fn is_disposable(folder: &Path) -> bool {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
     DISPOSABLE_FOLDERS.iter().chain(&SERVER_FOLDERS).any(|usual| folder.starts_with(usual))
         || DISPOSABLE_NAMES.contains(&&*name)
@@ -48,14 +49,14 @@ pub(super) fn is_disposable(folder: &Path) -> bool {
 }
 
 /// Whether it is a folder of libraries, or a cache such as `.mypy_cache`.
-pub(super) fn is_of_tools(path: &Path) -> bool {
+pub fn is_of_tools(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     LIBRARY_FOLDERS.contains(&&*name) || (name.starts_with('.') && name.ends_with("cache"))
 }
 
 /// The disposable folders of the file system in `root`, with absolute paths, the highest first. Follows no link.
 /// Blocks.
-pub(crate) fn find_disposable(root: &Path) -> Vec<PathBuf> {
+pub fn find_disposable(root: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut pending = VecDeque::from([PathBuf::new()]);
     let mut entries_left = MAX_ENTRIES;
@@ -81,15 +82,14 @@ pub(crate) fn find_disposable(root: &Path) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scratch::join_lexically;
 
     #[test]
     fn only_folders_for_temporary_files_caches_and_logs_are_disposable() {
-        let is_accepted = |folder| is_disposable(&join_lexically(Path::new("/"), folder));
-        for folder in ["/tmp", "tmp/", "/var/cache/nginx", "/var/log", "/run/php", "/app/logs/", "/opt/a/proxy_temp"] {
+        let is_accepted = |folder| is_disposable(Path::new(folder));
+        for folder in ["/tmp", "/tmp/", "/var/cache/nginx", "/var/log", "/run/php", "/app/logs/", "/opt/a/proxy_temp"] {
             assert!(is_accepted(folder), "{folder}");
         }
-        for folder in ["/data", "/", "/var", "/var/lib/mysql", "/tmp/../data", "/tmpfiles", "/app/blog"] {
+        for folder in ["/data", "/", "/var", "/var/lib/mysql", "/tmpfiles", "/app/blog"] {
             assert!(!is_accepted(folder), "{folder}");
         }
     }

@@ -1,36 +1,4 @@
-//! Isolation of programs from their host, in layers.
-//!
-//! Bubblewrap starts a program in namespaces of its own, with the files that it may see. The init process inside is
-//! this executable again ([`run_init`]): it drops the remaining privileges, applies landlock and seccomp, and becomes
-//! the program. A control group limits what the program uses. Each layer is probed once, when the node starts,
-//! because kernel versions do not tell what works in this container.
-//!
-//! A program has no network but loopback. Its Runtime API listens inside the sandbox, on a socket that the init process
-//! creates there and passes to the node: a socket stays in the network namespace in which it was created, so no process
-//! has to forward bytes. The same holds for the addresses that stand for the hosts of `egress`. For HTTP servers it is
-//! the other way round: the init process stays and passes connections to the server's port.
-//!
-//! Reasons and alternatives: `docs/internals/design/programs.md`.
-mod bubblewrap; // which files a program sees
-mod cgroups; // limits of memory, processes and processor time
-mod command_streams; // pipes and terminals of one-off commands; unsafe
-mod config;
-mod data_limit; // bounds allocations without a control group; unsafe
-mod egress_addresses; // how a program sees the hosts of `egress`
-mod etc_files; // the files of /etc that a sandbox has for itself
-mod first_process; // signals, and programs that are process 1; unsafe
-mod image_root; // makes an image the root of a sandbox
-mod init; // what runs inside the sandbox before the program and, for a server, beside it
-mod init_process; // the node's side of it
-mod landlock;
-mod launch; // one process, from its sandbox to the running program
-mod privileges; // how the init process gives them up
-mod probe; // which layers this host supports
-mod protocol; // messages between the node and the init process
-mod read_only_image; // what calls may write in an image; unsafe
-mod sandbox; // what all processes of a version have in common
-mod seccomp;
-mod writable_layer; // the files that a program changes, in memory
+//! The isolation of programs on this node: what the operator requires, and which layers the host supports.
 
 use std::{
     fmt,
@@ -42,30 +10,12 @@ use std::{
 use onrush_types::{IsolationLayer, ProcessSpec};
 use tokio::sync::OnceCell;
 
-pub(crate) use self::command_streams::{CommandStreams, NodeStreams};
-use self::{bubblewrap::BubblewrapOptions, cgroups::ProgramCgroups, probe::HostSupport};
-pub use self::{
-    config::Config,
-    egress_addresses::EgressDestination,
-    init::run_init,
-    launch::{EgressListener, Launch, ProgramHandle, RunningProgram},
-    read_only_image::WritableImagePaths,
-    sandbox::{DEPENDENCIES_ROOT, Sandbox, SandboxEngine, SandboxFiles, SandboxImage, TASK_ROOT},
-    writable_layer::{WritablePath, WritablePaths},
+use crate::{
+    Config,
+    bubblewrap::BubblewrapOptions,
+    cgroups::ProgramCgroups,
+    probe::{self, HostSupport},
 };
-pub(crate) use self::{
-    egress_addresses::PATTERN_ADDRESS,
-    etc_files::network_files,
-    init::{TEMPORARY_FOLDERS, find_shell_exit_code, to_exit_code},
-    sandbox::{ENGINE_CACHE, ENGINE_PATH},
-};
-
-/// The argument that makes the node's executable call [`run_init`] and nothing else.
-pub const INIT_ARGUMENT: &str = "confine";
-
-/// The executable that only calls [`run_init`]. The node's own executable works too, but takes some milliseconds
-/// longer to start.
-pub const INIT_EXECUTABLE: &str = "onrush-confine";
 
 /// How much isolation the operator requires for programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -117,13 +67,13 @@ pub async fn missing_sandbox_layers(config: &Config, init: &Path) -> Vec<Missing
 /// How this node isolates programs. Decided once, when the node starts.
 #[derive(Clone)]
 pub struct Confinement {
-    isolation: Isolation,
-    missing: Vec<MissingLayer>,
-    mode: Mode,
+    pub(crate) isolation: Isolation,
+    pub(crate) missing: Vec<MissingLayer>,
+    pub(crate) mode: Mode,
 }
 
 #[derive(Clone)]
-enum Mode {
+pub(crate) enum Mode {
     /// Programs run without isolation, except for images and those with `container`.
     Unconfined(Option<Arc<ImageConfinement>>),
     /// Programs run in sandboxes.
@@ -135,25 +85,25 @@ enum Mode {
 }
 
 /// The sandboxes of images on a node without isolation. Probed for the first image, because most such nodes have none.
-struct ImageConfinement {
+pub(crate) struct ImageConfinement {
     config: Config,
     init: PathBuf,
     probed: OnceCell<Confinement>,
 }
 
 /// The layers of this host, and what is needed to create sandboxes.
-struct Layers {
-    config: Config,
-    bubblewrap: BubblewrapOptions,
+pub(crate) struct Layers {
+    pub(crate) config: Config,
+    pub(crate) bubblewrap: BubblewrapOptions,
     /// The executable that calls [`run_init`] if its argument is [`INIT_ARGUMENT`].
-    init: PathBuf,
+    pub(crate) init: PathBuf,
     /// The node runs as root: each function then gets a user of the host, instead of a user namespace.
-    is_root: bool,
-    landlock: bool,
-    seccomp: bool,
-    cgroups: Option<ProgramCgroups>,
+    pub(crate) is_root: bool,
+    pub(crate) landlock: bool,
+    pub(crate) seccomp: bool,
+    pub(crate) cgroups: Option<ProgramCgroups>,
     /// The user of the next function, relative to the first one.
-    next_user: AtomicU32,
+    pub(crate) next_user: AtomicU32,
 }
 
 impl Confinement {
@@ -178,7 +128,7 @@ impl Confinement {
 
     /// How a program is isolated. On a node without isolation, an image still needs namespaces, for its root and its
     /// ports, and a program with `container` gets them if the host has them.
-    pub(crate) async fn for_program(&self, process: &ProcessSpec) -> Self {
+    pub async fn for_program(&self, process: &ProcessSpec) -> Self {
         if process.image.is_none() && !process.container {
             return self.clone();
         }

@@ -11,7 +11,7 @@ use rustix::{
 };
 
 /// Becomes an ordinary user of the host, with a supplementary group if there is one.
-pub(super) fn switch_user(user: u32, group: Option<u32>) -> io::Result<()> {
+pub(crate) fn switch_user(user: u32, group: Option<u32>) -> io::Result<()> {
     let uid = Uid::from_raw(user);
     let gid = Gid::from_raw(user);
     // Programs open their output by name (`/dev/stdout`), which needs its ownership.
@@ -24,7 +24,7 @@ pub(super) fn switch_user(user: u32, group: Option<u32>) -> io::Result<()> {
 }
 
 /// Removes all other capabilities from the bounding set, which limits what programs can gain.
-pub(super) fn limit_bounding_set(kept: CapabilitySet) -> io::Result<()> {
+pub(crate) fn limit_bounding_set(kept: CapabilitySet) -> io::Result<()> {
     for number in 0..u64::BITS {
         let capability = CapabilitySet::from_bits_retain(1 << number);
         match capability_is_in_bounding_set(capability) {
@@ -37,7 +37,7 @@ pub(super) fn limit_bounding_set(kept: CapabilitySet) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn limit_capabilities(kept: CapabilitySet) -> io::Result<()> {
+pub(crate) fn limit_capabilities(kept: CapabilitySet) -> io::Result<()> {
     let inheritable = CapabilitySet::empty();
     Ok(set_capabilities(None, CapabilitySets { effective: kept, permitted: kept, inheritable })?)
 }

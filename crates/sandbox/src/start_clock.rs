@@ -20,22 +20,23 @@ const MAX_STRETCH: u32 = 10;
 
 /// What the start of a process took.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct StartCost {
-    pub(crate) elapsed: Duration,
+pub struct StartCost {
+    /// The time since the start began.
+    pub elapsed: Duration,
     /// Processor time of all its threads.
-    pub(crate) computing: Duration,
+    pub computing: Duration,
     /// The part of `elapsed` in which it waited for a core.
-    pub(crate) run_delay: Duration,
+    pub run_delay: Duration,
 }
 
 impl StartCost {
     /// How long the start would have taken on an idle machine.
-    pub(crate) const fn own_time(self) -> Duration {
+    pub const fn own_time(self) -> Duration {
         self.elapsed.saturating_sub(self.run_delay)
     }
 
     /// How much longer the start may take.
-    pub(crate) fn time_left(self, timeout: Duration) -> Duration {
+    pub fn time_left(self, timeout: Duration) -> Duration {
         let left = timeout.saturating_sub(self.elapsed.saturating_sub(self.run_delay.min(MAX_RUN_DELAY)));
         if self.computing < timeout {
             return left;
@@ -45,12 +46,12 @@ impl StartCost {
 }
 
 /// The result of `work`; none if the process that it waits for has used `limit` first.
-pub(crate) async fn bound_own_time<T>(pid: Option<Pid>, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+pub async fn bound_own_time<T>(pid: Option<Pid>, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     StartClock::new(Instant::now()).bound(limit, || pid.map(ProcessTree::read).unwrap_or_default(), work).await
 }
 
 /// Adds up samples, because the kernel forgets the times of threads that have ended.
-pub(crate) struct StartClock {
+pub struct StartClock {
     started_at: Instant,
     sampled: Mutex<Samples>,
 }
@@ -62,17 +63,18 @@ struct Samples {
 }
 
 impl StartClock {
-    pub(crate) fn new(started_at: Instant) -> Self {
+    /// A clock for a start that began then.
+    pub fn new(started_at: Instant) -> Self {
         Self { started_at, sampled: Mutex::default() }
     }
 
     /// The cost until the last sample.
-    pub(crate) fn cost(&self) -> StartCost {
+    pub fn cost(&self) -> StartCost {
         self.sampled.lock().cost
     }
 
     /// Samples the processes until `work` is done. None if they have used `limit` first.
-    pub(crate) async fn bound<T>(
+    pub async fn bound<T>(
         &self,
         limit: Duration,
         read_tree: impl Fn() -> ProcessTree,
@@ -90,7 +92,7 @@ impl StartClock {
     }
 
     /// Returns the cost until now.
-    pub(crate) fn sample(&self, threads: impl Iterator<Item = (u32, ThreadTimes)>, now: Instant) -> StartCost {
+    pub fn sample(&self, threads: impl Iterator<Item = (u32, ThreadTimes)>, now: Instant) -> StartCost {
         let mut current: HashMap<_, _> = threads.collect();
         let mut sampled = self.sampled.lock();
         let Samples { threads: previous, cost } = &mut *sampled;

@@ -20,20 +20,20 @@ use std::{
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
-use super::{WritableImagePaths, WritablePaths, bubblewrap::SandboxUser};
+use crate::{WritableImagePaths, WritablePaths, bubblewrap::SandboxUser};
 
 /// A socket comes with this byte.
-pub(super) const CONNECTED: u8 = b'+';
+pub(crate) const CONNECTED: u8 = b'+';
 /// The connection could not begin, or the listener could not be opened.
-pub(super) const NOT_CONNECTED: u8 = b'-';
+pub(crate) const NOT_CONNECTED: u8 = b'-';
 
 /// An upgrade replaces the executable of a running node, so the init process may have another version than its node.
 /// It then refuses to run.
-pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// What the node wants from the init process of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum PortRequest {
+pub(crate) enum PortRequest {
     /// A connection to this port of 127.0.0.1 or `::1`.
     Connect { ipv6: bool, port: u16 },
     /// The stop signal for the server. It has no response.
@@ -41,7 +41,7 @@ pub(super) enum PortRequest {
 }
 
 impl PortRequest {
-    pub(super) fn encode(self) -> [u8; 3] {
+    pub(crate) fn encode(self) -> [u8; 3] {
         match self {
             Self::Connect { ipv6, port } => {
                 let [high, low] = port.to_be_bytes();
@@ -51,7 +51,7 @@ impl PortRequest {
         }
     }
 
-    pub(super) fn decode([kind, high, low]: [u8; 3]) -> Self {
+    pub(crate) fn decode([kind, high, low]: [u8; 3]) -> Self {
         match kind {
             0 => Self::Terminate,
             kind => Self::Connect { ipv6: kind == b'6', port: u16::from_be_bytes([high, low]) },
@@ -60,36 +60,36 @@ impl PortRequest {
 }
 
 /// The address of a server in a sandbox, or on this host.
-pub(super) const fn loopback(ipv6: bool) -> IpAddr {
+pub(crate) const fn loopback(ipv6: bool) -> IpAddr {
     if ipv6 { IpAddr::V6(Ipv6Addr::LOCALHOST) } else { IpAddr::V4(Ipv4Addr::LOCALHOST) }
 }
 
 /// What the init process has to do.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct InitRequest {
-    pub(super) version: String,
+pub(crate) struct InitRequest {
+    pub(crate) version: String,
     /// The user to become. None in a user namespace, which sets the user.
-    pub(super) user: Option<u32>,
-    pub(super) landlock: bool,
-    pub(super) seccomp: bool,
+    pub(crate) user: Option<u32>,
+    pub(crate) landlock: bool,
+    pub(crate) seccomp: bool,
     /// The paths that landlock lets the program read.
-    pub(super) readable: Vec<PathBuf>,
-    pub(super) limits: ProcessLimits,
-    pub(super) image: Option<ImageRequest>,
+    pub(crate) readable: Vec<PathBuf>,
+    pub(crate) limits: ProcessLimits,
+    pub(crate) image: Option<ImageRequest>,
     /// None for a program for Lambda, whose package is read-only.
-    pub(super) package: Option<WritablePackage>,
+    pub(crate) package: Option<WritablePackage>,
     /// Whether the node wants to see which files the program writes.
     #[serde(default)]
-    pub(super) shares_layer: bool,
+    pub(crate) shares_layer: bool,
     /// None for SIGTERM.
-    pub(super) stop_signal: Option<i32>,
+    pub(crate) stop_signal: Option<i32>,
     /// None to probe the layers, which returns a [`ProbeResult`].
-    pub(super) program: Option<ProgramCommand>,
+    pub(crate) program: Option<ProgramCommand>,
 }
 
 impl InitRequest {
     /// A request that only probes the layers.
-    pub(super) fn probe(readable: Vec<PathBuf>, user: SandboxUser) -> Self {
+    pub(crate) fn probe(readable: Vec<PathBuf>, user: SandboxUser) -> Self {
         Self {
             version: VERSION.to_owned(),
             user: user.is_host_user.then_some(user.id),
@@ -105,72 +105,72 @@ impl InitRequest {
         }
     }
 
-    pub(super) fn stop_signal(&self) -> Signal {
+    pub(crate) fn stop_signal(&self) -> Signal {
         self.stop_signal.and_then(Signal::from_named_raw).unwrap_or(Signal::TERM)
     }
 
     /// Whether the program keeps `CAP_SYS_CHROOT` in its own user namespace, as the root of a container does.
-    pub(super) fn may_change_root(&self) -> bool {
+    pub(crate) fn may_change_root(&self) -> bool {
         self.image.as_ref().is_some_and(|image| image.user == 0)
     }
 }
 
 /// How the init process makes the package writable.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct WritablePackage {
+pub(crate) struct WritablePackage {
     #[serde(default)]
-    pub(super) paths: WritablePaths,
+    pub(crate) paths: WritablePaths,
     /// The size of the writable layer.
-    pub(super) writable_bytes: u64,
+    pub(crate) writable_bytes: u64,
     /// The group of the package's files, on a node that runs as root.
-    pub(super) group: Option<u32>,
+    pub(crate) group: Option<u32>,
 }
 
 /// How the init process enters an image.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ImageRequest {
+pub(crate) struct ImageRequest {
     /// The ids that the program sees as its own.
-    pub(super) user: u32,
-    pub(super) group: u32,
+    pub(crate) user: u32,
+    pub(crate) group: u32,
     /// The size of the writable layer.
-    pub(super) writable_bytes: u64,
+    pub(crate) writable_bytes: u64,
     /// Folders of the sandbox that the image gets at the same paths.
-    pub(super) mounts: Vec<String>,
+    pub(crate) mounts: Vec<String>,
     /// The program is process 1 of a further PID namespace.
     #[serde(default)]
-    pub(super) is_first_process: bool,
+    pub(crate) is_first_process: bool,
     /// What stays writable once the program is ready; none for everything.
     #[serde(default)]
-    pub(super) writable: Option<WritableImagePaths>,
+    pub(crate) writable: Option<WritableImagePaths>,
 }
 
 /// Resource limits that the kernel enforces per process (`setrlimit`).
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct ProcessLimits {
-    pub(super) open_files: u64,
-    pub(super) file_bytes: u64,
+pub(crate) struct ProcessLimits {
+    pub(crate) open_files: u64,
+    pub(crate) file_bytes: u64,
     /// Counts all processes of a user. None if that would include processes of other instances.
-    pub(super) processes: Option<u64>,
+    pub(crate) processes: Option<u64>,
     /// What each process may allocate. None if a control group limits the memory of all of them together.
-    pub(super) data_bytes: Option<u64>,
+    pub(crate) data_bytes: Option<u64>,
 }
 
 /// The program that the init process starts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ProgramCommand {
-    pub(super) path: PathBuf,
-    pub(super) arguments: Vec<String>,
-    pub(super) folder: PathBuf,
-    pub(super) environment: Vec<(String, String)>,
+pub(crate) struct ProgramCommand {
+    pub(crate) path: PathBuf,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) folder: PathBuf,
+    pub(crate) environment: Vec<(String, String)>,
     /// The program is an HTTP server: the init process stays and makes connections to it.
-    pub(super) server: bool,
+    pub(crate) server: bool,
 }
 
 /// Why layers do not work; none for those that do.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ProbeResult {
-    pub(super) landlock: Option<String>,
-    pub(super) seccomp: Option<String>,
+pub(crate) struct ProbeResult {
+    pub(crate) landlock: Option<String>,
+    pub(crate) seccomp: Option<String>,
 }
 
 #[cfg(test)]

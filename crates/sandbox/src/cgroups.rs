@@ -31,7 +31,7 @@ const ENABLE_ATTEMPTS: u32 = 200;
 const ENABLE_PAUSE: Duration = Duration::from_millis(10);
 
 /// The cgroup in which programs get theirs.
-pub(super) struct ProgramCgroups {
+pub(crate) struct ProgramCgroups {
     path: PathBuf,
     busy: BusyCgroups,
 }
@@ -41,14 +41,14 @@ type BusyCgroups = Arc<Mutex<Vec<PathBuf>>>;
 
 /// How much a program may use.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct CgroupLimits {
-    pub(super) memory: u64,
-    pub(super) processes: u32,
-    pub(super) cpu_percent: u32,
+pub(crate) struct CgroupLimits {
+    pub(crate) memory: u64,
+    pub(crate) processes: u32,
+    pub(crate) cpu_percent: u32,
 }
 
 /// The cgroup of one program. Dropping it kills the processes in it.
-pub(super) struct ProgramCgroup {
+pub(crate) struct ProgramCgroup {
     path: PathBuf,
     memory: u64,
     busy: BusyCgroups,
@@ -59,7 +59,7 @@ impl ProgramCgroups {
     ///
     /// # Errors
     /// Why that is not possible. Nothing is changed then.
-    pub(super) fn claim() -> Result<Self, String> {
+    pub(crate) fn claim() -> Result<Self, String> {
         let read = |path| fs::read_to_string(path).map_err(|error| format!("{path}: {error}"));
         let parent = find_parent(&read("/proc/self/cgroup")?, &read("/proc/self/mountinfo")?)?;
         let available =
@@ -95,7 +95,7 @@ impl ProgramCgroups {
     }
 
     /// Creates the cgroup of a program, without processes.
-    pub(super) fn create_for_program(&self, limits: CgroupLimits) -> io::Result<ProgramCgroup> {
+    pub(crate) fn create_for_program(&self, limits: CgroupLimits) -> io::Result<ProgramCgroup> {
         self.busy.lock().retain(|path| !try_remove(path));
         // The name begins with the node's process id, so that other nodes can tell whether it is stale.
         let prefix = format!("{}-", std::process::id());
@@ -116,12 +116,12 @@ impl ProgramCgroups {
 
 impl ProgramCgroup {
     /// Adds a process. The processes that it starts from now on belong to the cgroup too.
-    pub(super) fn add_process(&self, process: i32) -> io::Result<()> {
+    pub(crate) fn add_process(&self, process: i32) -> io::Result<()> {
         self.set("cgroup.procs", &process.to_string())
     }
 
     /// Why the kernel killed the processes, if it did because of a limit.
-    pub(super) fn kill_reason(&self) -> Option<String> {
+    pub(crate) fn kill_reason(&self) -> Option<String> {
         let events = fs::read_to_string(self.path.join("memory.events")).ok()?;
         let was_killed = events.lines().filter_map(|line| line.strip_prefix("oom_kill ")).any(|count| count != "0");
         was_killed.then(|| format!("it exceeded its memory limit of {} MiB", self.memory >> 20))

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
+use crate::{
     Config, DEPENDENCIES_ROOT, ENGINE_CACHE, ENGINE_PATH, INIT_ARGUMENT, SandboxFiles, TASK_ROOT, WritablePaths,
     egress_addresses::EgressAddresses,
     etc_files::{ETC_FILES, HOST_NAME},
@@ -17,13 +17,13 @@ use super::{
 const INIT_PATH: &str = "/run/onrush";
 
 /// Where the init process finds the files of an image. With `scratch`, the program has a writable copy of them there.
-pub(super) const IMAGE_PATH: &str = "/run/image";
+pub(crate) const IMAGE_PATH: &str = "/run/image";
 
 /// Where it mounts the writable layer.
-pub(super) const LAYER_PATH: &str = "/run/scratch";
+pub(crate) const LAYER_PATH: &str = "/run/scratch";
 
 /// Where it mounts the writable copy of a package of which only some paths are writable.
-pub(super) const WRITABLE_PACKAGE_PATH: &str = "/run/package";
+pub(crate) const WRITABLE_PACKAGE_PATH: &str = "/run/package";
 
 /// What the init process needs to start, before it enters an image.
 const INIT_LIBRARIES: [&str; 4] = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache"];
@@ -42,16 +42,16 @@ const LAYER_CAPABILITIES: [&str; 8] = [
 
 /// The user that a program runs as.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SandboxUser {
-    pub(super) id: u32,
+pub(crate) struct SandboxUser {
+    pub(crate) id: u32,
     /// The node runs as root and gives the program a user of the host. Otherwise the program runs as the node's user,
     /// in a user namespace in which that user has another id.
-    pub(super) is_host_user: bool,
+    pub(crate) is_host_user: bool,
 }
 
 /// The options that only newer versions of bubblewrap have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct BubblewrapOptions {
+pub(crate) struct BubblewrapOptions {
     /// `--perms`, since 0.5. The init process sets the permissions of `/tmp` as well.
     perms: bool,
     /// `--size`, since 0.7. Without it only the limit on memory applies to `/tmp`.
@@ -61,7 +61,7 @@ pub(super) struct BubblewrapOptions {
 impl BubblewrapOptions {
     /// The options of the version in the output of `bwrap --version`, such as `bubblewrap 0.6.1`. All of them if the
     /// output has no version: the error of the first sandbox then explains more.
-    pub(super) fn of_version(output: &str) -> Self {
+    pub(crate) fn of_version(output: &str) -> Self {
         let version = output.split_whitespace().last().unwrap_or_default();
         let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
         match (numbers.next(), numbers.next()) {
@@ -72,16 +72,16 @@ impl BubblewrapOptions {
 }
 
 /// What the sandbox of one version has for itself.
-pub(super) struct SandboxContent<'a> {
-    pub(super) files: SandboxFiles<'a>,
+pub(crate) struct SandboxContent<'a> {
+    pub(crate) files: SandboxFiles<'a>,
     /// The folder with the sandbox's own files of `/etc`; none for an image.
-    pub(super) etc: Option<&'a Path>,
+    pub(crate) etc: Option<&'a Path>,
     /// On these addresses the init process listens for the node.
-    pub(super) egress: &'a EgressAddresses,
+    pub(crate) egress: &'a EgressAddresses,
 }
 
 /// The arguments that start `init` in a sandbox. Without `content` no program will run in it.
-pub(super) fn arguments(
+pub(crate) fn arguments(
     config: &Config,
     options: BubblewrapOptions,
     init: &Path,
@@ -218,7 +218,7 @@ impl BubblewrapArguments {
 }
 
 /// The paths that landlock lets a program read, in addition to `/proc` and `/dev`.
-pub(super) fn readable_paths(config: &Config) -> Vec<PathBuf> {
+pub(crate) fn readable_paths(config: &Config) -> Vec<PathBuf> {
     let own = ["/etc", TASK_ROOT, DEPENDENCIES_ROOT].map(PathBuf::from);
     config.readable_paths().into_iter().chain(own).collect()
 }

@@ -4,18 +4,18 @@ use std::{fs, io, os::unix::fs::PermissionsExt as _, path::Path};
 
 use tempfile::TempDir;
 
-use super::{bubblewrap::SandboxUser, egress_addresses::EgressAddresses};
+use crate::{bubblewrap::SandboxUser, egress_addresses::EgressAddresses};
 
-pub(super) const HOST_NAME: &str = "function";
+pub(crate) const HOST_NAME: &str = "function";
 
 /// The files that [`write_etc`] writes.
-pub(super) const ETC_FILES: [&str; 6] = ["passwd", "group", "nsswitch.conf", "hosts", "hostname", "resolv.conf"];
+pub(crate) const ETC_FILES: [&str; 6] = ["passwd", "group", "nsswitch.conf", "hosts", "hostname", "resolv.conf"];
 
 /// The files about the network for a function with this `egress`, by their paths.
 ///
 /// # Errors
 /// An entry is of no use in a sandbox.
-pub(crate) fn network_files(egress: &[String]) -> Result<Vec<(String, String)>, String> {
+pub fn network_files(egress: &[String]) -> Result<Vec<(String, String)>, String> {
     let texts = network_texts(&EgressAddresses::new(egress)?);
     Ok(ETC_FILES[3..].iter().map(|name| format!("/etc/{name}")).zip(texts).collect())
 }
@@ -29,7 +29,7 @@ fn network_texts(egress: &EgressAddresses) -> [String; 3] {
 }
 
 /// Writes the files for a program without an image to a new folder in `folder`.
-pub(super) fn write_etc(
+pub(crate) fn write_etc(
     folder: &Path,
     user: SandboxUser,
     package_group: Option<u32>,

@@ -17,7 +17,7 @@ use rustix::{
 const READ_ONLY: [&str; 4] = ["/proc/sys", "/proc/sysrq-trigger", "/proc/irq", "/proc/bus"];
 
 /// Stops ignoring the signals that `nohup`, or `&` in a script, has made the node ignore. A shell cannot trap those.
-pub(super) fn reset_signals() {
+pub(crate) fn reset_signals() {
     for signal in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT] {
         // SAFETY: The default disposition runs no code of this process.
         unsafe { libc::signal(signal, libc::SIG_DFL) };
@@ -27,7 +27,7 @@ pub(super) fn reset_signals() {
 /// Forks into a new PID namespace, with its own `/proc`. Returns the child's id in the parent, and none in the child.
 ///
 /// The parent stays process 1 of the outer namespace, so its end still ends every process of the sandbox.
-pub(super) fn fork_into_namespace() -> io::Result<Option<Pid>> {
+pub(crate) fn fork_into_namespace() -> io::Result<Option<Pid>> {
     unshare(CloneFlags::CLONE_NEWPID)?;
     // SAFETY: The init process starts no thread, so the child has no lock that another thread holds.
     if let ForkResult::Parent { child } = unsafe { fork() }? {

@@ -24,8 +24,7 @@ use rustix::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{WritablePath, bubblewrap::IMAGE_PATH, init::close_files_except};
-use crate::scratch::find_disposable;
+use crate::{WritablePath, bubblewrap::IMAGE_PATH, disposable::find_disposable, init::close_files_except};
 
 /// The kernel refuses the remount while a file is open for writing, so it is tried for about 3 seconds.
 const ATTEMPTS: u32 = 150;
@@ -41,7 +40,7 @@ pub struct WritableImagePaths {
 }
 
 /// Mounts the writable paths that the start may open files in. The image is the root, and no program runs yet.
-pub(super) fn mount_paths(paths: &WritableImagePaths, owner: Option<u32>) -> io::Result<()> {
+pub(crate) fn mount_paths(paths: &WritableImagePaths, owner: Option<u32>) -> io::Result<()> {
     for folder in paths.disposable.iter().filter_map(|folder| folder.canonicalize().ok()) {
         // Fails if it is a file, or below a folder that is writable already.
         open_folder(&folder).and_then(|folder| keep_writable(&folder)).ok();
@@ -112,18 +111,18 @@ fn keep_writable(folder: &OwnedFd) -> io::Result<()> {
 }
 
 /// The process that makes the image read-only.
-pub(super) struct Remounter<'a> {
+pub(crate) struct Remounter<'a> {
     /// Gets one byte from the node. The response is an error number, or 0.
-    pub(super) node: UnixStream,
+    pub(crate) node: UnixStream,
     /// The upper folder of the image's overlay.
-    pub(super) changes: File,
-    pub(super) paths: &'a WritableImagePaths,
-    pub(super) owner: Option<u32>,
+    pub(crate) changes: File,
+    pub(crate) paths: &'a WritableImagePaths,
+    pub(crate) owner: Option<u32>,
 }
 
 impl Remounter<'_> {
     /// Forks twice, so that the program does not inherit a child.
-    pub(super) fn spawn(self) -> io::Result<()> {
+    pub(crate) fn spawn(self) -> io::Result<()> {
         // SAFETY: The init process starts no thread, so the child has no lock that another thread holds.
         if let ForkResult::Parent { child } = unsafe { fork() }? {
             waitpid(Pid::from_raw(child.as_raw()), WaitOptions::empty())?;

@@ -7,7 +7,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Limits the data of the process that `command` starts or becomes. The limit must not hold for this process: its
 /// allocator may have reserved more already, and then it could not start another one.
-pub(super) fn limit_data(command: &mut Command, bytes: u64) {
+pub(crate) fn limit_data(command: &mut Command, bytes: u64) {
     let set_limit = move || {
         // The node's own limit may be lower.
         let limit = Some(getrlimit(Resource::Data).maximum.map_or(bytes, |maximum| maximum.min(bytes)));

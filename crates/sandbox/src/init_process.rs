@@ -20,23 +20,23 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::protocol::{CONNECTED, InitRequest};
+use crate::protocol::{CONNECTED, InitRequest};
 
 /// Maximum length of an error from an init process, in bytes.
 const MAX_ERROR_BYTES: u64 = 4 << 10;
 
 /// An init process that has connected to the node.
-pub(super) struct InitProcess {
-    pub(super) child: Child,
-    pub(super) control: UnixStream,
+pub(crate) struct InitProcess {
+    pub(crate) child: Child,
+    pub(crate) control: UnixStream,
     result: Receiver,
-    pub(super) runtime_api: Option<TcpListener>,
-    pub(super) pid: Option<Pid>,
+    pub(crate) runtime_api: Option<TcpListener>,
+    pub(crate) pid: Option<Pid>,
 }
 
 impl InitProcess {
     /// Starts a program that ends up as the init process, and waits until that connects.
-    pub(super) async fn start(program: &Path, arguments: &[OsString]) -> Result<Self, String> {
+    pub(crate) async fn start(program: &Path, arguments: &[OsString]) -> Result<Self, String> {
         let (mut child, control) =
             spawn_init(program, arguments).map_err(|error| format!("{}: {error}", program.display()))?;
         if let Ok(ControlMessage { byte: CONNECTED, files, sender }) = receive(&control).await {
@@ -55,7 +55,7 @@ impl InitProcess {
 
     /// Receives the listeners whose addresses were among the arguments, in their order. None for an address on which
     /// the init process cannot listen.
-    pub(super) async fn receive_listeners(&self, count: usize) -> io::Result<Vec<Option<OwnedFd>>> {
+    pub(crate) async fn receive_listeners(&self, count: usize) -> io::Result<Vec<Option<OwnedFd>>> {
         let mut listeners = Vec::with_capacity(count);
         for _ in 0..count {
             listeners.push(receive(&self.control).await?.files.into_iter().next());
@@ -64,7 +64,7 @@ impl InitProcess {
     }
 
     /// Sends a request. Returns the error of the init process; an empty one means that the program runs.
-    pub(super) async fn send_request(&mut self, request: &InitRequest) -> io::Result<String> {
+    pub(crate) async fn send_request(&mut self, request: &InitRequest) -> io::Result<String> {
         let mut line = serde_json::to_vec(request)?;
         line.push(b'\n');
         self.control.write_all(&line).await?;
@@ -97,7 +97,7 @@ fn spawn_init(program: &Path, arguments: &[OsString]) -> io::Result<(Child, Unix
 /// start takes.
 ///
 /// It does not inherit the capability for low ports that systemd may give a node. Bubblewrap refuses to run with it.
-pub(super) fn spawn_program(command: &mut Command) -> io::Result<Child> {
+pub(crate) fn spawn_program(command: &mut Command) -> io::Result<Child> {
     // The set belongs to this thread, and affects only its children. Kernels without it have nothing to clear.
     clear_ambient_capability_set().ok();
     // Fails if the kernel has no huge pages. The program runs without them then.
@@ -125,13 +125,13 @@ fn to_listener(file: OwnedFd) -> io::Result<TcpListener> {
 }
 
 /// A message from an init process.
-pub(super) struct ControlMessage {
+pub(crate) struct ControlMessage {
     byte: u8,
-    pub(super) files: Vec<OwnedFd>,
+    pub(crate) files: Vec<OwnedFd>,
     sender: Option<Pid>,
 }
 
-pub(super) async fn receive(control: &UnixStream) -> io::Result<ControlMessage> {
+pub(crate) async fn receive(control: &UnixStream) -> io::Result<ControlMessage> {
     let read = || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3), ScmCredentials(1))];
         let mut ancillary = RecvAncillaryBuffer::new(&mut space);
