@@ -4,12 +4,11 @@
 //! same way for gRPC, REST and the other APIs. Work that continues after the client has gone runs as the platform; it
 //! was authorized before it began.
 
-mod anonymous; // requests without a token: short responses, few at once
 mod authorized_stream; // streams that end when the token does
 mod challenge; // how a client can authenticate
 mod operation; // the permission of each operation
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use axum::{
     extract::Request,
@@ -23,8 +22,8 @@ use onrush_types::{ACME_NAMESPACE, Code, DEFAULT_NAMESPACE, Label};
 
 use self::challenge::Challenge;
 pub use self::operation::Operation;
-pub(crate) use self::{anonymous::AnonymousRequests, operation::Requirement};
-use crate::{Api, ApiError, audit, dashboard, rest};
+pub(crate) use self::operation::Requirement;
+use crate::{Api, ApiError, audit};
 
 tokio::task_local! {
     static CALLER: Caller;
@@ -74,12 +73,10 @@ impl ReadAccess {
     }
 }
 
-/// gRPC services that need no token.
-const PUBLIC_SERVICES: [&str; 2] = ["/grpc.health.v1.Health/", "/grpc.reflection."];
-
 /// Middleware: authenticates the caller and stores it for the duration of the request.
 pub(crate) async fn authenticate<F: Future<Output = Response>>(
     api: &Api,
+    is_public: fn(&str) -> bool,
     request: Request,
     next: impl FnOnce(Request) -> F,
 ) -> Response {
@@ -88,7 +85,7 @@ pub(crate) async fn authenticate<F: Future<Output = Response>>(
     }
     let is_grpc = crate::error::is_grpc(request.headers());
     let challenge = Challenge::new(request.headers());
-    let mut response = match api.run_authenticated(request, next).await {
+    let mut response = match api.run_authenticated(is_public, request, next).await {
         Ok(response) => response,
         Err(error) if is_grpc => {
             let wait = error.retry_after();
@@ -142,6 +139,7 @@ impl Api {
 
     async fn run_authenticated<F: Future<Output = Response>>(
         &self,
+        is_public: fn(&str) -> bool,
         request: Request,
         next: impl FnOnce(Request) -> F,
     ) -> Result<Response, ApiError> {
@@ -246,15 +244,6 @@ impl Api {
 /// A function in that namespace could read the private keys of certificates.
 fn is_reserved(namespace: Option<&Label>) -> bool {
     namespace.is_some_and(|namespace| namespace.as_str() == ACME_NAMESPACE)
-}
-
-/// Whether a path belongs to a service, endpoint or file that needs no token.
-fn is_public(path: &str) -> bool {
-    static PUBLIC_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
-        let endpoints = rest::endpoints().filter(|endpoint| endpoint.operation.requirement() == Requirement::Public);
-        endpoints.map(|endpoint| endpoint.path).chain(PUBLIC_SERVICES.map(str::to_owned)).collect()
-    });
-    dashboard::owns_path(path) || PUBLIC_PATHS.iter().any(|public| path.starts_with(public))
 }
 
 /// Whether an identity provider has authenticated the caller.

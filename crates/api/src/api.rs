@@ -24,8 +24,8 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     AuditLog, BackupSource, Config,
-    access::AnonymousRequests,
-    operations::{ArchivedImages, CommandPeers, CommandSlots, ReportCache, UploadReceipts},
+    command_peers::CommandPeers,
+    state::{AnonymousRequests, ArchivedImages, CommandSlots, ReportCache, UploadReceipts},
 };
 
 /// The components of the node that the API uses.

@@ -1,14 +1,8 @@
-//! The audit log: who changed what, or tried to. It is written before the client gets its response.
+//! Records who changed what, or tried to. The audit log is written before the client gets its response.
 //!
 //! A change has two records, one before it begins and one when it has ended, so that no change takes effect unlogged,
 //! whatever happens to the client, the node or its disk. A request that is refused before it begins has one record.
 //! The contents come from two places: [`record_refusals`] knows the request, and the operations add what they change.
-
-mod change; // names of changes
-mod journal; // the audit log of one node
-mod local; // changes without a request
-mod log_writer; // lines in files of bounded size
-mod record; // one line
 
 use std::{
     net::IpAddr,
@@ -20,39 +14,17 @@ use onrush_server::PeerAddress;
 use onrush_types::{Code, RequestId, Revision};
 use tracing::error;
 
-pub(crate) use self::{change::AuditedChange, record::AuditRecord};
-pub use self::{
-    journal::{AuditForwarder, AuditLog},
-    local::LocalChange,
+pub(crate) use crate::audit_log::{change::AuditedChange, record::AuditRecord};
+use crate::{
+    Api, ApiError,
+    audit_log::{
+        AuditContext, AuditDetails, WriteError, change,
+        record::{self, BEGUN, DONE},
+    },
 };
-use self::{
-    log_writer::WriteError,
-    record::{BEGUN, DONE},
-};
-use crate::{Api, ApiError};
 
 tokio::task_local! {
     static CONTEXT: Arc<AuditContext>;
-}
-
-/// What is known about a request while it runs.
-#[derive(Debug, Default)]
-pub(crate) struct AuditContext {
-    from: Option<IpAddr>,
-    request_line: String,
-    details: Mutex<AuditDetails>,
-}
-
-#[derive(Debug, Default, Clone)]
-struct AuditDetails {
-    principal: Option<String>,
-    claimed_identity: Option<String>,
-    change: Option<AuditedChange>,
-    revision: Option<Revision>,
-    /// Why the change was refused, if its operation has built the response itself.
-    refusal: Option<Code>,
-    /// The request has its record, or continuing work will write it.
-    is_recorded: bool,
 }
 
 impl AuditContext {

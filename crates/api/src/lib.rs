@@ -6,6 +6,9 @@
 mod access;
 mod api;
 mod audit;
+mod audit_log;
+mod backup_source;
+mod command_peers;
 mod config;
 mod convert; // results of operations -> messages, which `views` turns into JSON
 mod cross_site; // requests that pages of other sites make a browser send
@@ -15,11 +18,13 @@ pub mod frontend; // what frontends in other crates provide and use
 mod function_api; // calls and workflows for functions
 mod grpc;
 pub mod operations;
+mod page_origin;
 mod parse; // text -> names and ids
 mod rest;
 mod router;
 mod spec_message;
 mod stall_detector; // when waiting for a node's handover is in vain
+mod state; // limits and caches, kept between requests
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
 pub mod views;
@@ -27,11 +32,11 @@ pub mod views;
 pub use self::{
     access::Operation,
     api::{Api, ApiDependencies},
-    audit::{AuditForwarder, AuditLog, LocalChange},
+    audit_log::{AuditForwarder, AuditLog, LocalChange},
+    backup_source::{BackupOptions, BackupSource, BackupStream},
     config::{AuditConfig, Config},
-    cross_site::PageOrigin,
     error::ApiError,
-    operations::{BackupOptions, BackupSource, BackupStream},
+    page_origin::PageOrigin,
     spec_message::spec_to_wire,
     stall_detector::StallDetector,
 };

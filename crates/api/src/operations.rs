@@ -41,7 +41,7 @@ use futures::future::BoxFuture;
 pub use onrush_catalog::SECRETS_PER_NAMESPACE;
 use onrush_catalog::{Catalog, Command, Function};
 use onrush_types::{Code, FunctionName, Label, RequestId, Revision};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use self::change::Change;
@@ -51,36 +51,33 @@ pub(crate) use self::{
     async_calls::CallPage,
     call::CallOrigin,
     cluster::ClusterReport,
-    code_access::UploadReceipts,
-    commands::{COMMAND_TIMEOUT, CommandSlots, KEEP_ALIVE_INTERVAL},
+    commands::{COMMAND_TIMEOUT, KEEP_ALIVE_INTERVAL},
     databases::MigrationNames,
     deploy::{FunctionRollback, STEP_BUFFER, Step},
-    images::ArchivedImages,
     owners::NamespaceClaim,
     routes::{RouteRequest, SetRouteOutcome},
-    stats::ReportCache,
     stores::{StoreKind, StoreTarget},
     tokens::TokenRequest,
     triggers::TriggersRequest,
 };
 pub use self::{
     artifact::AnnouncedArtifact,
-    backup::{BackupOptions, BackupSource, BackupStream},
     call::{CallReply, CallRequest, ResolvedVersion},
     change::fingerprint,
-    commands::{CommandJob, CommandPeers},
-    deploy::{
-        BEFORE_RELEASE_STEP, DeployRequest, Deployed, ERROR_STEP, NotReady, Progress, TrialDeclined, TrialJob,
-        TrialReport, WARNING_STEP,
-    },
+    deploy::{BEFORE_RELEASE_STEP, DeployRequest, Deployed, ERROR_STEP, NotReady, Progress, WARNING_STEP},
     logs::DEFAULT_TAIL,
     releases::{AliasName, AliasRequest, PublishRequest, Published, SetAliasOutcome},
     secrets::{SecretRequest, SecretWithUsers},
 };
+pub(crate) use crate::state::acquire_permit;
 use crate::{
     Api, ApiError, Operation,
     access::{as_platform, with_author},
     audit::{self, AuditedChange},
+};
+pub use crate::{
+    backup_source::{BackupOptions, BackupSource, BackupStream},
+    command_peers::{CommandJob, CommandPeers, TrialDeclined, TrialJob, TrialReport},
 };
 
 impl Api {
@@ -221,13 +218,6 @@ impl Api {
 /// Whether an object is at the revision that a client expects. A missing object counts as revision 0.
 fn is_expected(expected: Option<Revision>, current: Option<Revision>) -> bool {
     expected.is_none_or(|expected| expected == current.unwrap_or_default())
-}
-
-/// A permit for one more request of a kind, or a refusal if the limit is reached.
-pub(crate) fn acquire_permit(permits: &Arc<Semaphore>, kind: &str) -> Result<OwnedSemaphorePermit, ApiError> {
-    Arc::clone(permits).try_acquire_owned().map_err(|_| {
-        ApiError::new(Code::Overloaded, format!("this node has reached its limit of concurrent {kind}; try again"))
-    })
 }
 
 fn lost_outcome(error: &tokio::task::JoinError) -> ApiError {

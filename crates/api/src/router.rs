@@ -1,6 +1,6 @@
 //! Routes on the API's listener: REST, the dashboard, the frontends under their own paths, and gRPC by content type.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::{
     Router,
@@ -14,7 +14,15 @@ use onrush_types::Code;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 
-use crate::{Api, ApiError, access, api::SignedApi, audit, cross_site, dashboard, function_api, grpc, rest};
+use crate::{
+    Api, ApiError,
+    access::{self, Requirement},
+    api::SignedApi,
+    audit, cross_site, dashboard, function_api, grpc, rest,
+};
+
+/// gRPC services that need no token.
+const PUBLIC_SERVICES: [&str; 2] = ["/grpc.health.v1.Health/", "/grpc.reflection."];
 
 impl Api {
     /// The router for the API's listener, over HTTP/1 and HTTP/2.
@@ -63,13 +71,22 @@ fn build_router(api: Arc<Api>, grpc: Routes) -> Router {
 /// All checks are one layer, because each layer clones those inside it for every request.
 async fn guard_request(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let check_site = |request| cross_site::refuse_other_sites(&api, request, next);
-    let authenticate = |request| access::authenticate(&api, request, check_site);
+    let authenticate = |request| access::authenticate(&api, is_public, request, check_site);
     let timeout = grpc::deadline::read_timeout(request.headers());
     let reply = audit::record_refusals(&api, request, authenticate);
     match timeout {
         Some(timeout) => Box::pin(grpc::deadline::reply_within(timeout, reply)).await,
         None => reply.await,
     }
+}
+
+/// Whether a path belongs to a service, endpoint or file that needs no token.
+fn is_public(path: &str) -> bool {
+    static PUBLIC_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
+        let endpoints = rest::endpoints().filter(|endpoint| endpoint.operation.requirement() == Requirement::Public);
+        endpoints.map(|endpoint| endpoint.path).chain(PUBLIC_SERVICES.map(str::to_owned)).collect()
+    });
+    dashboard::owns_path(path) || PUBLIC_PATHS.iter().any(|public| path.starts_with(public))
 }
 
 /// axum adds the `Allow` header.

@@ -12,11 +12,11 @@ use onrush_types::{ArtifactRef, Code, FunctionName, FunctionSpec, RequestId, Run
 use tokio::time::{Instant, timeout};
 use tower::ServiceExt as _;
 
-use super::anonymous::{MAX_CONCURRENT, MAX_DURATION};
 use crate::{
     Config,
     access::as_platform,
     frontend::{Frontends, SignedApi},
+    state::anonymous::{MAX_CONCURRENT, MAX_DURATION},
     testing::{Bench, answer, ask, commit, private_bench, token},
 };
 

@@ -16,7 +16,7 @@ use onrush_types::{ArtifactRef, ClusterVersion, Code, Digest, ManagedRuntime};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
 use super::acquire_permit;
-use crate::{Api, ApiError, Operation, parse};
+use crate::{Api, ApiError, Operation, access::caller_identity, parse};
 
 /// Maximum number of artifacts in one query.
 const MAX_QUERIED: usize = 256;
@@ -177,7 +177,7 @@ impl Api {
                 Err(ApiError::bad_request(why))
             }
             Some(_) | None => {
-                self.upload_receipts.record(artifact.digest);
+                self.upload_receipts.record(artifact.digest, caller_identity());
                 Ok(artifact)
             }
         }

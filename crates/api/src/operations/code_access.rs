@@ -3,41 +3,12 @@
 //!
 //! Code that no namespace uses needs no proof, because a client may upload through one node and deploy through another.
 
-use std::{
-    collections::{HashSet, VecDeque},
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashSet;
 
 use onrush_catalog::Catalog;
 use onrush_types::{Code, Digest, FunctionName, FunctionSpec};
 
 use crate::{Api, ApiError, Operation, access::caller_identity};
-
-/// Enough for several releases of the largest size. A client whose receipt was evicted uploads again.
-const MAX_RECEIPTS: usize = 16_384;
-
-/// The latest uploads to this node with their callers' identities, the oldest first.
-#[derive(Default)]
-pub(crate) struct UploadReceipts(Mutex<VecDeque<(Digest, String)>>);
-
-impl UploadReceipts {
-    /// Notes that the present caller has an artifact.
-    pub(super) fn record(&self, digest: Digest) {
-        let Some(identity) = caller_identity() else { return };
-        let mut receipts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if receipts.len() == MAX_RECEIPTS {
-            receipts.pop_front();
-        }
-        receipts.push_back((digest, identity));
-    }
-
-    /// What the present caller has uploaded.
-    fn list(&self) -> HashSet<Digest> {
-        let caller = caller_identity();
-        let receipts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        receipts.iter().filter(|(_, identity)| Some(identity) == caller.as_ref()).map(|(digest, _)| *digest).collect()
-    }
-}
 
 impl Api {
     /// Adds to specs the parts that their artifacts list, and refuses code and parts that the caller does not own.
@@ -65,7 +36,7 @@ impl Api {
             return Ok(HashSet::new());
         }
         let own = self.list_own_code(&*self.catalog(false).await?);
-        let uploaded = self.upload_receipts.list();
+        let uploaded = self.upload_receipts.list(caller_identity().as_deref());
         digests.retain(|digest| !own.contains(digest) && !uploaded.contains(digest));
         if digests.is_empty() {
             return Ok(digests);

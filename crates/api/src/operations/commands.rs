@@ -4,7 +4,6 @@
 //! never tried again.
 
 mod lease; // one command of a function at a time, in the whole cluster
-mod slots; // how many commands a node takes
 mod workers; // which node runs a command, and how
 
 use std::{sync::Arc, time::Duration};
@@ -13,16 +12,13 @@ use onrush_catalog::{Catalog, FunctionVersion};
 use onrush_runtime::{CommandError, CommandEvent, CommandIo, CommandSpec};
 use onrush_types::{Code, FunctionName, RuntimeKind};
 
-pub use self::workers::{CommandJob, CommandPeers};
-pub(crate) use self::{
-    lease::CommandLease,
-    slots::{CommandSlot, CommandSlots},
-};
-use super::no_function;
+pub(crate) use self::lease::CommandLease;
+use super::{CommandJob, no_function};
 use crate::{
     Api, ApiError, Operation,
     access::with_author,
     audit::{self, AuditedChange},
+    state::CommandSlot,
 };
 
 /// The time limit of `before-release`, and the default of `onrush run`.

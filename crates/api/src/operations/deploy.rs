@@ -29,7 +29,6 @@ pub use self::{
     before_release::BEFORE_RELEASE_STEP,
     engine_change::refuse_engine_change,
     progress::{ERROR_STEP, Progress, WARNING_STEP},
-    trial::{TrialDeclined, TrialJob, TrialReport},
 };
 pub(super) use self::{
     before_release::needs_before_release, engine_change::check_default_engine, file_rules::apply_file_rules,

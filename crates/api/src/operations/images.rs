@@ -12,7 +12,6 @@ use onrush_types::{
     Code, Digest, Feature, FunctionName, FunctionSpec, ImageRef, Language, ManagedRuntime, RuntimeKind,
 };
 
-pub(crate) use self::base_images::ArchivedImages;
 use self::base_images::may_be_from;
 use super::{AnnouncedArtifact, DeployRequest, Progress, WARNING_STEP, deploy::file_rules::gets_new_rules};
 use crate::{Api, ApiError};

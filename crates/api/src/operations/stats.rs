@@ -8,17 +8,18 @@ use std::{
 
 use futures::{Stream, stream};
 use onrush_catalog::{Function, NodeStatus};
-use onrush_stats::{CallActivity, DrainEstimate, FunctionUsage, NodeReport, ReportSource, wanted_workers};
+use onrush_stats::{CallActivity, DrainEstimate, FunctionUsage, wanted_workers};
 use onrush_types::{FunctionName, NodeId};
 use tokio::{
-    sync::{Mutex, OwnedSemaphorePermit},
-    time::{Instant, Interval, MissedTickBehavior, interval, sleep_until},
+    sync::OwnedSemaphorePermit,
+    time::{Instant, Interval, MissedTickBehavior, interval},
 };
 
 use super::{NotReady, acquire_permit};
 use crate::{
     Api, ApiError, Operation,
     access::ReadAccess,
+    state::Reports,
     views::{
         CallNumbers, ClusterStatsView, FunctionStatsView, HeldConnectionsView, NodeFlags, NodeStatsView,
         StartFailureView, StatsView, round,
@@ -42,44 +43,6 @@ const SHARED_FOR: Duration = Duration::from_millis(900);
 
 /// Scrapes share reports up to this age.
 const SCRAPED_FOR: Duration = Duration::from_secs(2);
-
-/// Minimum time between two collections, however many clients ask.
-const MIN_PAUSE: Duration = Duration::from_millis(200);
-
-type Reports = BTreeMap<NodeId, NodeReport>;
-
-/// The last reports of all nodes. They are collected only while a client waits for them.
-pub(crate) struct ReportCache {
-    source: Arc<dyn ReportSource>,
-    last: Mutex<Option<CollectedReports>>,
-}
-
-#[derive(Clone)]
-struct CollectedReports {
-    collected_at: Instant,
-    reports: Arc<Reports>,
-}
-
-impl ReportCache {
-    pub(crate) fn new(source: Arc<dyn ReportSource>) -> Self {
-        Self { source, last: Mutex::default() }
-    }
-
-    /// Reports that were collected at `oldest` or later. Clients that wait at the same time share them.
-    async fn get(&self, oldest: Instant) -> Arc<Reports> {
-        let mut last = self.last.lock().await;
-        if let Some(CollectedReports { collected_at, reports }) = last.clone() {
-            if collected_at >= oldest {
-                return reports;
-            }
-            sleep_until(collected_at + MIN_PAUSE).await;
-        }
-        let collected_at = Instant::now();
-        let reports = Arc::new(self.source.collect().await);
-        *last = Some(CollectedReports { collected_at, reports: Arc::clone(&reports) });
-        reports
-    }
-}
 
 /// What a client sees of the numbers.
 struct StatsReader {

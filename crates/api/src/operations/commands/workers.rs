@@ -2,46 +2,16 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use onrush_catalog::{ClusterStatus, NodeStatus, open_further_artifacts};
-use onrush_runtime::{Artifact, CommandError, CommandEvent, CommandIo, CommandResult, CommandSpec, GuestLog};
-use onrush_sql::Database;
+use onrush_runtime::{Artifact, CommandError, CommandEvent, CommandIo, CommandResult, GuestLog};
 use onrush_trust::open_function_secrets;
-use onrush_types::{Code, CodedError, FunctionName, FunctionSpec, InvocationId, LogStream, NodeId, VersionNumber};
+use onrush_types::{Code, CodedError, InvocationId, LogStream};
 use tokio::{sync::mpsc, time::timeout};
 
-use crate::{
-    Api, ApiError,
-    operations::{TrialDeclined, TrialJob, TrialReport},
-};
+use crate::{Api, ApiError, operations::CommandJob};
 
 /// How many workers may decline a command before it fails.
 const MAX_WORKERS_ASKED: usize = 3;
-
-/// A command with the version that it runs in, which need not be in the catalog.
-#[derive(Debug, Clone)]
-pub struct CommandJob {
-    /// The function, whose secrets it gets.
-    pub function: FunctionName,
-    /// The number that the version has, or will have.
-    pub version: VersionNumber,
-    /// The version.
-    pub spec: FunctionSpec,
-    /// The databases of a release that is not committed yet.
-    pub databases: Vec<Arc<Database>>,
-    /// What to run.
-    pub command: CommandSpec,
-}
-
-/// Runs commands and trial starts on other nodes.
-#[async_trait]
-pub trait CommandPeers: Send + Sync {
-    /// The same as [`Api::run_command_here`] on that node.
-    async fn run(&self, node: NodeId, job: &CommandJob, io: &mut CommandIo) -> CommandResult;
-
-    /// The same as [`Api::try_start_here`] on that node.
-    async fn try_start(&self, node: NodeId, job: &TrialJob) -> Result<TrialReport, TrialDeclined>;
-}
 
 /// Turns the platform's lines into notices. The output itself reaches the caller unchanged, and is not logged.
 struct NoticeLog(mpsc::WeakSender<CommandEvent>);

@@ -16,52 +16,20 @@ use onrush_catalog::{ClusterStatus, NodeStatus, open_further_artifacts};
 use onrush_runtime::{Artifact, GuestLog};
 use onrush_sql::Database;
 use onrush_trust::open_function_secrets;
-use onrush_types::{
-    Code, CodedError, FunctionName, FunctionSpec, InvocationId, Label, LogStream, RuntimeKind, VersionNumber,
-};
+use onrush_types::{Code, CodedError, FunctionSpec, InvocationId, Label, LogStream, RuntimeKind, VersionNumber};
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{DeployRequest, Progress, WARNING_STEP};
-use crate::{Api, ApiError, operations::acquire_permit};
+use crate::{
+    Api, ApiError,
+    operations::{TrialDeclined, TrialJob, TrialReport, acquire_permit},
+};
 
 /// How many workers start a program before it is refused.
 const MAX_FAILED_STARTS: usize = 2;
 
 /// How many workers are asked, including those that decline.
 const MAX_WORKERS_ASKED: usize = 8;
-
-/// A version that is not in the catalog yet.
-#[derive(Debug, Clone)]
-pub struct TrialJob {
-    /// The function, whose secrets it gets.
-    pub function: FunctionName,
-    /// The version.
-    pub spec: FunctionSpec,
-    /// The databases of a release that is not committed yet.
-    pub databases: Vec<Arc<Database>>,
-    /// The number that the version is about to get, if its process is kept for the first calls.
-    pub kept_as: Option<VersionNumber>,
-}
-
-/// What a node has found when it tried a version.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TrialReport {
-    /// None if the version works.
-    pub failure: Option<CodedError>,
-    /// The first and the last lines that it wrote.
-    pub output: Vec<String>,
-    /// The first lines of the platform.
-    pub warnings: Vec<String>,
-}
-
-/// Why a node has not tried a version.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TrialDeclined {
-    /// It cannot be reached, its catalog is behind, or it cannot get the code.
-    Unavailable(String),
-    /// It runs a release that tries only its own deploys.
-    Unsupported,
-}
 
 impl Api {
     /// Checks and tries a version. Only the download has a time limit here: the rest waits for a core on a busy node,

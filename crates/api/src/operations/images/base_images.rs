@@ -2,50 +2,21 @@
 //! the image. The deploy takes what the question has fetched, because registries limit the rate of pulls.
 
 use std::{
-    collections::HashMap,
     fs::File,
     io::{self, BufReader},
     path::Path,
-    sync::{Arc, PoisonError},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use onrush_image::{ImageConfig, ImageReference, PythonImage, SourceImage, host_architecture};
 use onrush_runtime::PythonPlatform;
-use onrush_types::{ArtifactRef, Code, ImageRef, ManagedRuntime};
-use tokio::{
-    sync::{Mutex, OwnedMutexGuard},
-    time::Instant,
-};
+use onrush_types::{Code, ImageRef, ManagedRuntime};
+use tokio::time::Instant;
 
-use crate::{Api, ApiError};
+use crate::{Api, ApiError, state::KnownImage};
 
 /// How long the outcome of a pull waits for its deploy.
 const PULL_VALIDITY: Duration = Duration::from_secs(60);
-
-/// What this node knows about each configured base image, by name.
-#[derive(Default)]
-pub(crate) struct ArchivedImages(std::sync::Mutex<HashMap<String, Arc<Mutex<KnownImage>>>>);
-
-#[derive(Default)]
-struct KnownImage {
-    /// Reading an archive hashes all of it.
-    archived: Option<(FileStamp, ImageRef)>,
-    /// A pull that no deploy has taken yet.
-    pulled: Option<(Instant, Result<ImageRef, ApiError>)>,
-    /// For the image with this configuration. Finding it reads all layers.
-    python: Option<((ArtifactRef, ManagedRuntime), PythonPlatform)>,
-}
-
-/// The size and the modification time of a file.
-type FileStamp = (u64, SystemTime);
-
-impl ArchivedImages {
-    async fn lock(&self, name: &str) -> OwnedMutexGuard<KnownImage> {
-        let known = Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(name.into()).or_default());
-        known.lock_owned().await
-    }
-}
 
 fn is_archive(name: &str) -> bool {
     name.starts_with(['/', '.'])

@@ -1,7 +1,7 @@
 use async_trait::async_trait;
 use onrush_catalog::{CatalogStore as _, Command};
 use onrush_runtime::{CommandIo, CommandResult, Inspection, PrepareError, Prepared, Runtime};
-use onrush_types::{ArtifactRef, Digest, NodeId, RequestId};
+use onrush_types::{ArtifactRef, Digest, FunctionName, NodeId, RequestId};
 use tokio::sync::mpsc;
 
 use super::*;

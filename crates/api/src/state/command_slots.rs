@@ -8,7 +8,8 @@ use std::{
 use onrush_types::Label;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::{ApiError, operations::acquire_permit};
+use super::acquire_permit;
+use crate::ApiError;
 
 const MAX_COMMANDS: usize = 32;
 
@@ -21,8 +22,8 @@ pub(crate) struct CommandSlots {
 
 /// Held for as long as the command counts.
 pub(crate) struct CommandSlot {
-    pub(super) of_node: OwnedSemaphorePermit,
-    pub(super) of_namespace: OwnedSemaphorePermit,
+    pub(crate) of_node: OwnedSemaphorePermit,
+    pub(crate) of_namespace: OwnedSemaphorePermit,
 }
 
 impl Default for CommandSlots {
@@ -32,7 +33,7 @@ impl Default for CommandSlots {
 }
 
 impl CommandSlots {
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         MAX_COMMANDS - self.of_node.available_permits()
     }
 

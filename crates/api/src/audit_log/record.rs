@@ -14,9 +14,9 @@ use utoipa::ToSchema;
 use super::{AuditContext, AuditDetails};
 
 /// The outcome of a change that has not ended.
-pub(super) const BEGUN: &str = "begun";
+pub(crate) const BEGUN: &str = "begun";
 /// The outcome of a change that took effect.
-pub(super) const DONE: &str = "done";
+pub(crate) const DONE: &str = "done";
 
 /// A line of the audit log.
 #[derive(Debug, Serialize, ToSchema)]
@@ -62,7 +62,7 @@ pub(crate) struct AuditRecord<'a> {
 }
 
 impl<'a> AuditRecord<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         at_ms: u64,
         node: &'a str,
         context: &'a AuditContext,
@@ -88,23 +88,23 @@ impl<'a> AuditRecord<'a> {
     }
 
     /// Whether the request was refused before a change began.
-    pub(super) fn is_refusal(&self) -> bool {
+    pub(crate) fn is_refusal(&self) -> bool {
         self.id.is_none() && self.outcome != DONE
     }
 }
 
 /// The members of a record that readers of the log need.
 #[derive(Debug, Deserialize)]
-pub(super) struct RecordHeader {
-    pub(super) at: String,
+pub(crate) struct RecordHeader {
+    pub(crate) at: String,
     #[serde(default)]
-    pub(super) id: Option<String>,
-    pub(super) outcome: String,
+    pub(crate) id: Option<String>,
+    pub(crate) outcome: String,
 }
 
 impl RecordHeader {
     /// As [`AuditRecord::is_refusal`].
-    pub(super) fn is_refusal(&self) -> bool {
+    pub(crate) fn is_refusal(&self) -> bool {
         self.id.is_none() && self.outcome != DONE
     }
 }
@@ -113,12 +113,12 @@ impl RecordHeader {
 const MAX_TIMESTAMP_MS: u64 = 253_402_300_799_999;
 
 /// Formats a time so that the texts sort by time.
-pub(super) fn format_timestamp(ms: u64) -> String {
+pub(crate) fn format_timestamp(ms: u64) -> String {
     humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms.min(MAX_TIMESTAMP_MS))).to_string()
 }
 
 /// The outcome of a request that began no change.
-pub(super) fn outcome(response: &Response) -> &'static str {
+pub(crate) fn outcome(response: &Response) -> &'static str {
     if let Some(status) = Status::from_header_map(response.headers()) {
         return if status.code() == tonic::Code::Ok { DONE } else { onrush_proto::status_code(&status).name() };
     }

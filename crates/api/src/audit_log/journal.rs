@@ -70,7 +70,7 @@ impl AuditLog {
     }
 
     /// Appends a record. Returns when it is in the file, which is not flushed yet.
-    pub(super) async fn write(&self, record: &AuditRecord<'_>) -> Result<(), WriteError> {
+    pub(crate) async fn write(&self, record: &AuditRecord<'_>) -> Result<(), WriteError> {
         let text = serde_json::to_string(record).unwrap_or_default();
         if let Some(forward) = self.forwarder.get()
             && forward(text.clone()).await
@@ -89,12 +89,12 @@ impl AuditLog {
     }
 
     /// Returns when all records of changes that were written before are flushed to the disk.
-    pub(super) async fn flush(&self) -> Result<(), WriteError> {
+    pub(crate) async fn flush(&self) -> Result<(), WriteError> {
         self.changes.flush().await
     }
 
     /// Whether the last flush failed, so that it is unknown whether records reach the disk.
-    pub(super) fn has_failed_flush(&self) -> bool {
+    pub(crate) fn has_failed_flush(&self) -> bool {
         self.changes.has_failed_flush()
     }
 

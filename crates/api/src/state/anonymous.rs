@@ -22,11 +22,11 @@ use tokio::{sync::oneshot, time::timeout};
 use crate::ApiError;
 
 /// Maximum duration of a response. Longer than a health check takes; health watchers reconnect.
-pub(super) const MAX_DURATION: Duration = Duration::from_secs(60);
+pub(crate) const MAX_DURATION: Duration = Duration::from_secs(60);
 
 /// Maximum number at once on a node. One more ends the oldest instead of being refused, so that watchers cannot make a
 /// health check fail.
-pub(super) const MAX_CONCURRENT: usize = 256;
+pub(crate) const MAX_CONCURRENT: usize = 256;
 
 /// Completes when a response has to end.
 type Cancelled = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -37,7 +37,7 @@ pub(crate) struct AnonymousRequests(Mutex<VecDeque<oneshot::Sender<()>>>);
 
 impl AnonymousRequests {
     /// Runs a request until it completes, its time is over, or newer ones replace it.
-    pub(super) async fn run(&self, request: impl Future<Output = Response>) -> Result<Response, ApiError> {
+    pub(crate) async fn run(&self, request: impl Future<Output = Response>) -> Result<Response, ApiError> {
         let mut cancelled = self.register();
         tokio::select! {
             biased;

@@ -12,10 +12,10 @@ const MAX_REQUEST_LINE: usize = 300;
 /// A change, as its operation describes it.
 #[derive(Debug, Clone)]
 pub(crate) struct AuditedChange {
-    pub(super) what: &'static str,
+    pub(crate) what: &'static str,
     /// `NAMESPACE/NAME`, or the name of an object without a namespace.
-    pub(super) on: String,
-    pub(super) request: Option<RequestId>,
+    pub(crate) on: String,
+    pub(crate) request: Option<RequestId>,
 }
 
 impl AuditedChange {
@@ -87,13 +87,13 @@ fn in_namespace(namespace: &impl Display, name: &impl Display) -> String {
 }
 
 /// Method and path of a request. The query string is left out, because it may contain secrets.
-pub(super) fn request_line(method: &Method, path: &str) -> String {
+pub(crate) fn request_line(method: &Method, path: &str) -> String {
     format!("{method} {path}").chars().take(MAX_REQUEST_LINE).collect()
 }
 
 /// Whether a request is meant to change something. Requests count as changes unless they are known to read or to call,
 /// so that a new operation is logged by default. `is_frontend_call` recognizes the calls of frontends.
-pub(super) fn is_change(method: &Method, path: &str, is_frontend_call: fn(&Method, &str) -> bool) -> bool {
+pub(crate) fn is_change(method: &Method, path: &str, is_frontend_call: fn(&Method, &str) -> bool) -> bool {
     if [Method::GET, Method::HEAD, Method::OPTIONS].contains(method) || path.starts_with("/grpc.") {
         return false;
     }
