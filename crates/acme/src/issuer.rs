@@ -35,7 +35,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const CONCURRENT_ORDERS: usize = 4;
 
 /// What the issuer needs from the node.
-pub struct IssuerParts {
+pub struct IssuerDependencies {
     /// Has the routes and the records.
     pub store: Arc<dyn CatalogStore>,
     /// Says who leads, and waits for the other nodes.
@@ -51,7 +51,7 @@ pub struct Issuer {
     config: Config,
     /// The fingerprint of `config`.
     settings: String,
-    parts: IssuerParts,
+    deps: IssuerDependencies,
     progress: Progress,
 }
 
@@ -76,8 +76,8 @@ struct Suggestion {
 
 impl Issuer {
     /// An issuer that does nothing until it runs.
-    pub fn new(config: Config, parts: IssuerParts) -> Self {
-        Self { settings: config.fingerprint(), config, parts, progress: Progress::default() }
+    pub fn new(config: Config, deps: IssuerDependencies) -> Self {
+        Self { settings: config.fingerprint(), config, deps, progress: Progress::default() }
     }
 
     /// The progress of the checks. An order that the authority refuses counts as done: its host has the error.
@@ -103,12 +103,12 @@ impl Issuer {
     }
 
     fn is_leader(&self) -> bool {
-        let status = self.parts.control.status();
-        status.quorum && status.leader == Some(status.answered_by) && self.parts.store.watch().borrow().is_converted()
+        let status = self.deps.control.status();
+        status.quorum && status.leader == Some(status.answered_by) && self.deps.store.watch().borrow().is_converted()
     }
 
     async fn check(&self, state: &mut IssuerState) {
-        let local = self.parts.store.watch().borrow().clone();
+        let local = self.deps.store.watch().borrow().clone();
         if !self.load(state, &local) {
             return self.progress.fail("the stored certificates cannot be decrypted");
         }
@@ -119,7 +119,7 @@ impl Issuer {
         }
 
         // A new leader may not have applied what the previous one has committed.
-        let Ok(fresh) = self.parts.store.fresh(REQUEST_TIMEOUT).await else { return };
+        let Ok(fresh) = self.deps.store.fresh(REQUEST_TIMEOUT).await else { return };
         if !self.load(state, &fresh) {
             return;
         }
@@ -136,7 +136,7 @@ impl Issuer {
         if state.revision == Some(catalog.revision) {
             return true;
         }
-        let Some(mut records) = Records::read(catalog, &self.parts.vault) else { return false };
+        let Some(mut records) = Records::read(catalog, &self.deps.vault) else { return false };
         for record in records.hosts.values_mut() {
             forget_outdated_failure(record, &self.settings);
         }
@@ -154,7 +154,7 @@ impl Issuer {
 
     /// The records of the hosts that need an order now. Renewals go first.
     fn due_hosts(&self, state: &IssuerState) -> Vec<HostRecord> {
-        let now_ms = self.parts.clock.now_ms();
+        let now_ms = self.deps.clock.now_ms();
         let new = |host: &String| HostRecord { host: host.clone(), ..HostRecord::default() };
         let records =
             state.plan.wanted.iter().map(|host| state.records.hosts.get(host).cloned().unwrap_or_else(|| new(host)));
@@ -196,7 +196,7 @@ impl Issuer {
     /// The certificate of a host without routes stays until it expires or another host needs its record, so that a
     /// route that returns needs no order.
     async fn remove_unused(&self, state: &IssuerState) {
-        let now_ms = self.parts.clock.now_ms();
+        let now_ms = self.deps.clock.now_ms();
         let is_valid = |record: &HostRecord| record.issued.as_ref().is_some_and(|issued| issued.not_after_ms > now_ms);
         let unused = |record: &&HostRecord| !state.plan.wanted.contains(&record.host) && !is_valid(record);
         let expired = state.records.hosts.values().filter(unused).map(|record| &record.host);
@@ -237,7 +237,7 @@ impl Issuer {
                 why
             }
         };
-        let failure = next_failure(&record, &self.config, &why, retry_after, self.parts.clock.now_ms());
+        let failure = next_failure(&record, &self.config, &why, retry_after, self.deps.clock.now_ms());
         warn!(host, why = failure.why, failures = failure.count, "order of a certificate failed");
         metrics::count_failure();
         record.failure = Some(OrderFailure { settings: Some(self.settings.clone()), ..failure });
@@ -260,7 +260,7 @@ impl Issuer {
                 let created = client.create_account(&self.config).await?;
                 let revision = self.save(account_secret(), &created).await?;
                 // Gateways need the thumbprint before the first challenge.
-                self.parts.control.laggards(revision, REQUEST_TIMEOUT).await;
+                self.deps.control.laggards(revision, REQUEST_TIMEOUT).await;
                 // An order belongs to its account.
                 record.order = None;
                 client.open_account(&created).await?
@@ -279,7 +279,7 @@ impl Issuer {
         };
 
         let mut issued = complete_order(&account, &record.host, &pending, &self.config.directory).await?;
-        issued.obtained_ms = Some(self.parts.clock.now_ms());
+        issued.obtained_ms = Some(self.deps.clock.now_ms());
         let renewed = HostRecord { host: record.host.clone(), issued: Some(issued), order: None, failure: None };
         self.save_host(&renewed).await.map(drop)
     }
@@ -292,9 +292,9 @@ impl Issuer {
         let unfit = |why: String| OrderError::Refused(format!("cannot store the certificate: {why}"));
         let json = serde_json::to_string(record).map_err(|error| unfit(error.to_string()))?;
         let value = SecretValue::new(&json).map_err(unfit)?;
-        let key = self.parts.store.watch().borrow().keys.current;
+        let key = self.deps.store.watch().borrow().keys.current;
         let value =
-            self.parts.vault.seal(&name, &value, key).map_err(|error| OrderError::Interrupted(error.to_string()))?;
+            self.deps.vault.seal(&name, &value, key).map_err(|error| OrderError::Interrupted(error.to_string()))?;
         self.commit(Command::SetSecret { name, value }).await
     }
 
@@ -303,8 +303,8 @@ impl Issuer {
         if !self.is_leader() {
             return Err(OrderError::Interrupted("this node no longer leads".to_owned()));
         }
-        let proposal = Proposal { request: RequestId::new(), at_ms: self.parts.clock.now_ms(), command };
-        let committed = self.parts.store.commit(proposal, REQUEST_TIMEOUT).await;
+        let proposal = Proposal { request: RequestId::new(), at_ms: self.deps.clock.now_ms(), command };
+        let committed = self.deps.store.commit(proposal, REQUEST_TIMEOUT).await;
         let committed = committed.map_err(|error| OrderError::Interrupted(error.to_string()))?;
         let refused = |refusal| OrderError::Unreachable(format!("the catalog refuses the record: {refusal}"));
         committed.accepted().map(|(revision, _)| revision).map_err(refused)

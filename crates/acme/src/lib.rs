@@ -20,6 +20,6 @@ mod status; // which hosts get a certificate, and why others do not (pure)
 pub use self::{
     config::Config,
     follower::CertificateFollower,
-    issuer::{Issuer, IssuerParts},
+    issuer::{Issuer, IssuerDependencies},
     status::{CertificateStatus, read_certificates},
 };

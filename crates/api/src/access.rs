@@ -80,7 +80,7 @@ pub(crate) async fn authenticate<F: Future<Output = Response>>(
     request: Request,
     next: impl FnOnce(Request) -> F,
 ) -> Response {
-    if api.parts.authority.is_none() {
+    if api.deps.authority.is_none() {
         return next(request).await;
     }
     let is_grpc = crate::error::is_grpc(request.headers());
@@ -132,8 +132,8 @@ impl Api {
     /// know yet that it is revoked.
     pub(crate) async fn confirm_author(&self) -> Result<(), ApiError> {
         let Ok(Some(token)) = AUTHOR.try_with(Clone::clone) else { return Ok(()) };
-        let catalog = self.parts.store.fresh(self.config.commit_timeout).await?;
-        self.parts.authenticator.authenticate(&catalog, &token, self.parts.clock.latest_ms())?;
+        let catalog = self.deps.store.fresh(self.config.commit_timeout).await?;
+        self.deps.authenticator.authenticate(&catalog, &token, self.deps.clock.latest_ms())?;
         Ok(())
     }
 
@@ -154,7 +154,7 @@ impl Api {
 
     async fn find_caller(&self, headers: &HeaderMap, uri: &Uri) -> Result<Caller, ApiError> {
         let unknown = |why: String| ApiError::new(Code::Unauthenticated, why);
-        if let Some(api) = &self.parts.frontends.signed_api
+        if let Some(api) = &self.deps.frontends.signed_api
             && (api.owns_path)(uri.path())
             && (api.is_signed)(uri, headers)
         {
@@ -165,17 +165,17 @@ impl Api {
         let text =
             extract_token(credentials).ok_or_else(|| unknown("authorization: expected `Bearer TOKEN`".to_owned()))?;
         if let Ok(token) = Token::parse(&text, TokenKind::Access) {
-            self.token_catch_up.wait_for(&*self.parts.store, &token.name, token.secret.hash()).await;
+            self.token_catch_up.wait_for(&*self.deps.store, &token.name, token.secret.hash()).await;
         }
-        let catalog = self.parts.store.watch().borrow().clone();
-        let received = self.parts.authenticator.authenticate(&catalog, &text, self.parts.clock.latest_ms());
+        let catalog = self.deps.store.watch().borrow().clone();
+        let received = self.deps.authenticator.authenticate(&catalog, &text, self.deps.clock.latest_ms());
         let principal = received.inspect_err(|error| {
             if let Some(claims) = &error.claimed_identity {
                 audit::set_claimed_identity(claims.clone());
             }
         })?;
         audit::set_principal(principal.to_string());
-        self.parts.authenticator.check_rate(&principal)?;
+        self.deps.authenticator.check_rate(&principal)?;
         Ok(Caller::Client { principal, credentials: text.into() })
     }
 
@@ -203,7 +203,7 @@ impl Api {
     /// Whether the caller may perform an operation; see [`Api::allow`].
     pub(crate) fn may(&self, namespace: Option<&Label>, operation: Operation) -> bool {
         let has_permission = || CALLER.try_with(|caller| caller.may(namespace, operation)).unwrap_or(false);
-        !is_reserved(namespace) && (self.parts.authority.is_none() || has_permission())
+        !is_reserved(namespace) && (self.deps.authority.is_none() || has_permission())
     }
 
     /// Refuses if the caller may perform an operation in no namespace: for objects without one, such as uploads.
@@ -214,7 +214,7 @@ impl Api {
             Caller::Platform | Caller::Signed => true,
             Caller::Anonymous => false,
         });
-        if self.parts.authority.is_none() || somewhere.unwrap_or(false) {
+        if self.deps.authority.is_none() || somewhere.unwrap_or(false) {
             return Ok(());
         }
         if is_anonymous() {
@@ -231,7 +231,7 @@ impl Api {
     /// What the present caller may read.
     pub(crate) fn read_access(&self) -> ReadAccess {
         let caller = || CALLER.try_with(Clone::clone).unwrap_or(Caller::Anonymous);
-        ReadAccess { caller: self.parts.authority.is_some().then(caller) }
+        ReadAccess { caller: self.deps.authority.is_some().then(caller) }
     }
 
     /// Refuses if the caller may not execute a command.

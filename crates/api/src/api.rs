@@ -119,7 +119,7 @@ impl Default for Frontends {
 pub struct Api {
     pub(crate) config: Config,
     /// Behind `dyn`, or the compiler visits every type in it again for each handler that must be `Send`.
-    pub(crate) parts: Box<dyn Deref<Target = ApiDependencies> + Send + Sync>,
+    pub(crate) deps: Box<dyn Deref<Target = ApiDependencies> + Send + Sync>,
     pub(crate) uploads: Arc<Semaphore>,
     pub(crate) changes: Arc<Semaphore>,
     /// Apart from `changes`, because an operator's statement may run for minutes.
@@ -150,8 +150,8 @@ pub struct Api {
 
 impl Api {
     /// An API over these components. It also serves the requests of functions that share `parts.state`.
-    pub fn new(config: Config, parts: ApiDependencies) -> Arc<Self> {
-        let platform = parts.state.platform.clone();
+    pub fn new(config: Config, deps: ApiDependencies) -> Arc<Self> {
+        let platform = deps.state.platform.clone();
         let api = Arc::new(Self {
             uploads: Arc::new(Semaphore::new(config.max_uploads)),
             changes: Arc::new(Semaphore::new(config.max_changes)),
@@ -164,7 +164,7 @@ impl Api {
             running_commands: CommandSlots::default(),
             log_readers: Arc::new(Semaphore::new(config.max_log_readers)),
             stats_readers: Arc::new(Semaphore::new(config.max_stats_readers)),
-            reports: ReportCache::new(Arc::clone(&parts.reports)),
+            reports: ReportCache::new(Arc::clone(&deps.reports)),
             archived_images: ArchivedImages::default(),
             upload_receipts: UploadReceipts::default(),
             anonymous_requests: AnonymousRequests::default(),
@@ -172,7 +172,7 @@ impl Api {
             tasks: TaskTracker::new(),
             stopping: CancellationToken::new(),
             config,
-            parts: Box::new(Box::new(parts)),
+            deps: Box::new(Box::new(deps)),
         });
         platform.connect(Arc::<Self>::downgrade(&api));
         api
@@ -185,12 +185,12 @@ impl Api {
 
     /// The current time, in milliseconds since the epoch.
     pub fn now_ms(&self) -> u64 {
-        self.parts.clock.now_ms()
+        self.deps.clock.now_ms()
     }
 
     /// The URL scheme of this cluster's listeners.
     pub fn scheme(&self) -> &'static str {
-        if self.parts.authority.is_some() { "https" } else { "http" }
+        if self.deps.authority.is_some() { "https" } else { "http" }
     }
 
     /// Ends the streams that watch the node's health or follow a log; call it when the listener starts to close.

@@ -91,7 +91,7 @@ pub(crate) async fn record_refusals<F: Future<Output = Response>>(
     next: impl FnOnce(Request) -> F,
 ) -> Response {
     let context = AuditContext::new(&request);
-    let is_change = change::is_change(request.method(), request.uri().path(), api.parts.frontends.is_call);
+    let is_change = change::is_change(request.method(), request.uri().path(), api.deps.frontends.is_call);
     let response = CONTEXT.scope(Arc::clone(&context), next(request)).await;
     if is_change && !context.details().is_recorded {
         api.record_refusal(&context, record::outcome(&response)).await;
@@ -130,7 +130,7 @@ impl Api {
             context.details().revision = None;
             let begun = api.write_record(&context, Some(&id), BEGUN).await;
             begun.or_else(|error| api.check_unlogged_allowed(&error))?;
-            if api.parts.audit.has_failed_flush()
+            if api.deps.audit.has_failed_flush()
                 && let Err(error) = api.flush_audit_log().await
                 && let Err(refused) = api.check_unlogged_allowed(&error)
             {
@@ -196,13 +196,13 @@ impl Api {
         let why = format!(
             "node {} cannot write its audit log and refuses changes without it: {error}. Free disk space there, or use \
              another node",
-            self.parts.node
+            self.deps.node
         );
         Err(ApiError::new(Code::Unavailable, why))
     }
 
     async fn flush_audit_log(&self) -> Result<(), WriteError> {
-        self.parts.audit.flush().await.inspect_err(|error| error!(%error, "cannot flush the audit log"))
+        self.deps.audit.flush().await.inspect_err(|error| error!(%error, "cannot flush the audit log"))
     }
 
     /// A request stays refused even if that cannot be recorded.
@@ -213,9 +213,9 @@ impl Api {
 
     async fn write_record(&self, context: &AuditContext, id: Option<&str>, outcome: &str) -> Result<(), WriteError> {
         let details = context.details().clone();
-        let at_ms = self.parts.clock.now_ms();
-        let record = AuditRecord::new(at_ms, self.parts.node.as_str(), context, &details, id, outcome);
-        let written = self.parts.audit.write(&record).await;
+        let at_ms = self.deps.clock.now_ms();
+        let record = AuditRecord::new(at_ms, self.deps.node.as_str(), context, &details, id, outcome);
+        let written = self.deps.audit.write(&record).await;
         written.inspect_err(|error| error!(%error, ?record, "cannot write the audit log"))
     }
 }

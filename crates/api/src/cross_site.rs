@@ -57,7 +57,7 @@ impl Api {
         let is_own_page = is_same_origin.unwrap_or_else(|| authorities.any(|authority| origin.is_at(&authority)));
         // With DNS rebinding, another site points its own name at this node, so its page has the API's origin. That
         // gives it neither a token nor a certificate for its name.
-        let needs_token = self.parts.authority.is_some();
+        let needs_token = self.deps.authority.is_some();
         let has_certificate = origin.is_https && is_same_origin == Some(true);
         if is_own_page && (needs_token || has_certificate || self.is_own_host(&origin.host)) {
             return Ok(());
@@ -77,7 +77,7 @@ impl Api {
         if is_address || !host.contains('.') || host.ends_with(".localhost") || self.is_allowed_host(host) {
             return true;
         }
-        let catalog = self.parts.store.watch().borrow().clone();
+        let catalog = self.deps.store.watch().borrow().clone();
         let mut peers = catalog.nodes.values().filter_map(|node| node.peer.rsplit_once(':'));
         peers.any(|(peer_host, _)| peer_host.eq_ignore_ascii_case(host))
     }

@@ -58,9 +58,9 @@ impl Platform for Api {
         mut request: http::Request<Body>,
     ) -> http::Response<Body> {
         if Databases::owns_path(request.uri().path()) {
-            return self.parts.databases.answer_function(&caller.name, &caller.spec, &parent, request).await;
+            return self.deps.databases.answer_function(&caller.name, &caller.spec, &parent, request).await;
         }
-        if let Some(pictures) = &self.parts.pictures
+        if let Some(pictures) = &self.deps.pictures
             && let Some(path) = request.uri().path().strip_prefix(PICTURES).map(str::to_owned)
         {
             let response = Box::pin(pictures.answer_function(&caller.name, &caller.spec, &path, request)).await;
@@ -121,7 +121,7 @@ impl FunctionSession<'_> {
             }
             (Method::POST, ["runs", id, "signals", name]) => {
                 let id = self.check_run(id).await?;
-                Box::pin(self.api.parts.workflows.signal(id, workflows::read_signal(name, request)?)).await?;
+                Box::pin(self.api.deps.workflows.signal(id, workflows::read_signal(name, request)?)).await?;
                 Ok(StatusCode::NO_CONTENT.into_response())
             }
             (method, _) => Err(ApiError::new(
@@ -164,7 +164,7 @@ impl FunctionSession<'_> {
             path,
             prefix: Some(forwarded_prefix(&parts)),
         };
-        let response = self.api.parts.assets.respond(request).await;
+        let response = self.api.deps.assets.respond(request).await;
         let response = response.map_err(|error| ApiError::new(error.code, error.message().to_owned()))?;
         Ok(response.ok_or_else(no_files)?.map(HttpBody::new))
     }
@@ -214,7 +214,7 @@ impl FunctionSession<'_> {
     /// Refuses the id of a call or a run whose function or workflow is not listed.
     async fn check_id(&self, text: &str) -> Result<(), ApiError> {
         let id = parse::call_id(text)?;
-        match self.api.parts.calls.find(id).await? {
+        match self.api.deps.calls.find(id).await? {
             Some(call) => self.check_listed("calls", &self.caller.spec.calls, &call.record().function),
             None => self.check_run(text).await.map(drop).map_err(|error| match error.code {
                 Code::NotFound => {
@@ -227,7 +227,7 @@ impl FunctionSession<'_> {
 
     async fn check_run(&self, text: &str) -> Result<InvocationId, ApiError> {
         let id = parse::call_id(text)?;
-        let workflow = self.api.parts.workflows.find(id).await?.workflow;
+        let workflow = self.api.deps.workflows.find(id).await?.workflow;
         self.check_listed(
             "workflows",
             &self.caller.spec.workflows,
@@ -282,6 +282,6 @@ async fn run_sql(
     let name = DatabaseName::parse_in(&name, &Label::default_namespace()).map_err(invalid_name)?;
     api.allow_database_change("db query", &name)?;
     let _permit = acquire_permit(&api.queries, "queries")?;
-    let answer = api.parts.databases.answer_operator(&name, request.map(request_body));
+    let answer = api.deps.databases.answer_operator(&name, request.map(request_body));
     Ok(Box::pin(answer).await.map(HttpBody::new))
 }

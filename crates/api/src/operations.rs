@@ -133,16 +133,16 @@ impl Api {
     /// permission check.
     pub async fn catalog(&self, fresh: bool) -> Result<Arc<Catalog>, ApiError> {
         if fresh {
-            return Ok(self.parts.store.fresh(self.config.fresh_timeout).await?);
+            return Ok(self.deps.store.fresh(self.config.fresh_timeout).await?);
         }
-        Ok(self.parts.store.watch().borrow().clone())
+        Ok(self.deps.store.watch().borrow().clone())
     }
 
     /// Marks a conflict if the state that the client has read is outdated, which `is_current` tells. The catalog
     /// reports that only as text. This node has applied the refused command, so its catalog contains the change that
     /// caused the conflict, or a later one.
     fn mark_outdated(&self, error: ApiError, is_current: impl FnOnce(&Catalog) -> bool) -> ApiError {
-        let catalog = self.parts.store.watch().borrow().clone();
+        let catalog = self.deps.store.watch().borrow().clone();
         if error.code == Code::Conflict && !is_current(&catalog) { error.outdated() } else { error }
     }
 

@@ -38,9 +38,9 @@ fn build_router(api: Arc<Api>, grpc: Routes) -> Router {
     let router = rest::router()
         .merge(function_api::router())
         .merge(dashboard::router::<Arc<Api>>())
-        .merge(api.parts.frontends.routes.clone());
+        .merge(api.deps.frontends.routes.clone());
     let grpc = grpc.into_axum_router();
-    let signed_api = api.parts.frontends.signed_api.clone().map(|SignedApi { handler, owns_path, .. }| {
+    let signed_api = api.deps.frontends.signed_api.clone().map(|SignedApi { handler, owns_path, .. }| {
         let handler: MethodRouter = handler.with_state(Arc::clone(&api));
         (owns_path, handler)
     });

@@ -18,7 +18,7 @@ use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, Request, Response, header::AUTHORIZATION};
-use onrush_assets::{Assets, AssetsParts};
+use onrush_assets::{Assets, AssetsDependencies};
 use onrush_async_calls::CallQueue;
 use onrush_catalog::{
     ArtifactError, ArtifactStore, AuditQuery, AuditStream, ByteStream, CatalogStore as _, ClusterHealth, ClusterStatus,
@@ -378,7 +378,7 @@ impl Bench {
 }
 
 fn build_assets(artifacts: Arc<FakeArtifacts>, store: &FakeStore, clock: Arc<FakeClock>) -> Arc<Assets> {
-    Assets::new(AssetsParts { artifacts, catalog: store.watch(), clock, node: "node-1".into() })
+    Assets::new(AssetsDependencies { artifacts, catalog: store.watch(), clock, node: "node-1".into() })
 }
 
 fn readiness_check(ready: Arc<AtomicBool>) -> Arc<dyn Fn() -> Result<(), String> + Send + Sync> {

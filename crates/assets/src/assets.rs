@@ -35,7 +35,7 @@ use crate::{
 const OTHER_VERSIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What [`Assets`] uses.
-pub struct AssetsParts {
+pub struct AssetsDependencies {
     /// Has the archives.
     pub artifacts: Arc<dyn ArtifactStore>,
     /// The local catalog, for the other versions of a function.
@@ -84,8 +84,8 @@ pub struct FileNames {
 
 impl Assets {
     /// Its metrics go to the recorder that is installed now.
-    pub fn new(parts: AssetsParts) -> Arc<Self> {
-        let AssetsParts { artifacts, catalog, clock, node } = parts;
+    pub fn new(deps: AssetsDependencies) -> Arc<Self> {
+        let AssetsDependencies { artifacts, catalog, clock, node } = deps;
         let metrics = AssetMetrics::new();
         let cache = ArchiveCache::new(artifacts, CONTENT_CACHE_BYTES, metrics.read_bytes.clone());
         Arc::new(Self { cache, catalog, clock, node, metrics })

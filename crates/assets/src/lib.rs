@@ -32,7 +32,7 @@ mod tests;
 
 pub use self::{
     archive_writer::WrittenArchive,
-    assets::{Assets, AssetsParts, FileNames, FileRequest},
+    assets::{Assets, AssetsDependencies, FileNames, FileRequest},
     compress::compress_brotli,
     file_invoke::{FileInvoke, forwarded_prefix},
     file_response::accepts_encoding,

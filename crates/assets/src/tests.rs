@@ -113,7 +113,8 @@ impl Fixture {
     fn new(files: &[&str], options: &str) -> Self {
         let store = Arc::new(MemoryStore::default());
         let (catalog, receiver) = watch::channel(Arc::default());
-        let parts = AssetsParts { artifacts: store.clone(), catalog: receiver, clock: store.clone(), node: "a".into() };
+        let parts =
+            AssetsDependencies { artifacts: store.clone(), catalog: receiver, clock: store.clone(), node: "a".into() };
         let function = FunctionName::new("default".parse().unwrap(), "site".parse().unwrap());
         let archive = ArtifactRef { digest: Digest([0; 32]), size: 0 };
         let assets = Assets::new(parts);

@@ -69,10 +69,10 @@ impl CallQueue {
         let key = options.key_of_call(&function, keep);
         self.admit_call(&function, key.as_ref()).await?;
         if let Some(url) = &options.callback {
-            self.parts.callbacks.check(url).await?;
+            self.deps.callbacks.check(url).await?;
         }
 
-        let accepted_ms = self.parts.clock.now_ms();
+        let accepted_ms = self.deps.clock.now_ms();
         let due_ms = match options.delay.is_zero() {
             true => IMMEDIATELY,
             false => accepted_ms.saturating_add(to_millis(options.delay)),
@@ -83,7 +83,7 @@ impl CallQueue {
         let (mut head, body) = request.into_parts();
         remove_client_headers(&mut head.headers);
         let expires_ms = accepted_ms.saturating_add(keep_ms);
-        let body = store_body(&self.parts.bodies, &name, body, self.config.max_body.0, expires_ms).await;
+        let body = store_body(&self.deps.bodies, &name, body, self.config.max_body.0, expires_ms).await;
 
         let request = StoredRequest {
             method: head.method.to_string(),
@@ -158,7 +158,7 @@ impl CallQueue {
         options: &CallOptions,
         is_event: bool,
     ) -> Result<CallPolicy, CodedError> {
-        let catalog = self.parts.catalog.borrow();
+        let catalog = self.deps.catalog.borrow();
         let known = catalog.functions.get(&function.function);
         let version = known.and_then(|known| known.reachable(&function.qualifier).into_iter().next_back());
         let version = version.ok_or_else(|| CodedError {

@@ -116,7 +116,7 @@ impl AttemptRunner {
             request.body = StoredBody::Inline(Box::pin(self.queue.complete_document(document)).await?);
             request.headers.retain(|(name, _)| name != INCOMPLETE.as_str());
         }
-        load_body(&self.queue.parts.bodies, &request.body).await
+        load_body(&self.queue.deps.bodies, &request.body).await
     }
 
     async fn call_url(
@@ -136,8 +136,8 @@ impl AttemptRunner {
             Err(error) => return AttemptOutcome::Refused { reason: error.message, retry_after: None },
         };
 
-        let now_ms = self.queue.parts.clock.now_ms();
-        let callbacks = &self.queue.parts.callbacks;
+        let now_ms = self.queue.deps.clock.now_ms();
+        let callbacks = &self.queue.deps.callbacks;
         callbacks.send(&call.function.namespace, id, &request, body, now_ms, config.callback_timeout).await
     }
 
@@ -191,7 +191,7 @@ impl AttemptRunner {
 
     /// Resolves the version for each attempt, so that retries reach a version that fixes the failure.
     fn resolve(&self, call: &CallRecord, qualifier: &Qualifier) -> Result<ResolvedFunction, AttemptOutcome> {
-        let catalog = self.queue.parts.catalog.borrow();
+        let catalog = self.queue.deps.catalog.borrow();
         let function = catalog.functions.get(&call.function);
         if let Some(refusal) = function.and_then(|function| function.paused()) {
             return Err(AttemptOutcome::Refused { reason: refusal.why, retry_after: None });
@@ -225,9 +225,9 @@ impl CallQueue {
         let is_event_error = head.headers.get(EVENT_OUTCOME).is_some_and(|outcome| *outcome == EVENT_FAILED);
         remove_reply_headers(&mut head.headers);
 
-        let Self { config, parts, .. } = self;
+        let Self { config, deps, .. } = self;
         let keep = if head.status.as_u16() < 400 { config.keep_results } else { config.keep_dead_letters };
-        let expires_ms = parts.clock.now_ms().saturating_add(to_millis(keep));
+        let expires_ms = deps.clock.now_ms().saturating_add(to_millis(keep));
         let name = BodyName { namespace: namespace.clone(), id, part: BodyPart::Reply };
         let body = match self.store_needed_body(&name, body, config.max_reply.0, expires_ms).await {
             Ok(body) => body,

@@ -193,7 +193,7 @@ impl HostedAttempt {
     /// `None` if the call has ended or has another attempt.
     async fn read_call(&self) -> Result<Option<(CallRecord, Option<StoredRequest>)>, StoreError> {
         let keys = [call_key(self.id), request_key(self.id)];
-        let found = self.queue.parts.keys.get(&self.queue.store, &keys, Consistency::Fresh).await?;
+        let found = self.queue.deps.keys.get(&self.queue.store, &keys, Consistency::Fresh).await?;
         let [call, request] = <[Option<Entry>; 2]>::try_from(found).unwrap_or_default();
         let Some(call) = call.filter(|entry| entry.revision == self.lease.revision) else { return Ok(None) };
         let request = request.and_then(|entry| StoredRequest::decode(&entry.value).ok());

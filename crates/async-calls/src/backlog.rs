@@ -50,7 +50,7 @@ impl CallQueue {
     /// # Errors
     /// The store is unavailable.
     pub async fn backlog(&self, function: &FunctionName) -> Result<Backlog, StoreError> {
-        let total = self.parts.keys.get(&self.store, &[count_key(function)], Consistency::Fresh).await?;
+        let total = self.deps.keys.get(&self.store, &[count_key(function)], Consistency::Fresh).await?;
         let total = total.into_iter().flatten().find_map(|entry| u64::try_from(entry.as_counter()?).ok());
 
         let mut range = KeyRange { prefix: key_count_prefix(function), after: None, limit: 0 };
@@ -58,7 +58,7 @@ impl CallQueue {
         let mut read = 0;
         let mut has_more = true;
         while has_more && read < MAX_READ {
-            let page = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+            let page = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
             keys.extend(page.entries.iter().filter_map(|(row, entry)| {
                 let calls = u64::try_from(entry.as_counter()?).ok().filter(|calls| *calls > 0)?;
                 Some(KeyBacklog { key: row.as_str().strip_prefix(&range.prefix)?.to_owned(), calls })

@@ -159,7 +159,7 @@ impl CallQueue {
         }
 
         let range = KeyRange { prefix: HELD_TRIGGERS.to_owned(), after: None, limit: 0 };
-        let triggers = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+        let triggers = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
         held.triggers = triggers.entries.len() as u64;
         held.has_more |= triggers.has_more;
         Ok(held)
@@ -179,12 +179,12 @@ impl CallQueue {
         }
 
         let range = KeyRange { prefix: HELD_TRIGGERS.to_owned(), after: None, limit: 0 };
-        let triggers = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+        let triggers = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
         released.triggers = triggers.entries.len() as u64;
         released.has_more = triggers.has_more;
         if released.triggers > 0 {
             let writes = triggers.entries.into_iter().map(|(key, _)| delete(key)).collect();
-            self.parts.keys.write(&self.store, writes).await?;
+            self.deps.keys.write(&self.store, writes).await?;
         }
         Ok(released)
     }
@@ -197,7 +197,7 @@ impl CallQueue {
                 return Ok(None);
             }
             let writes = page.iter().map(release_writes).collect::<Result<Vec<_>, _>>()?.concat();
-            match self.parts.keys.write(&self.store, writes).await {
+            match self.deps.keys.write(&self.store, writes).await {
                 Ok(_) => return Ok(Some(count_live(&page))),
                 Err(StoreError::Conflict(_)) => {}
                 Err(error) => return Err(error),
@@ -208,14 +208,14 @@ impl CallQueue {
 
     async fn read_held_calls(&self, after: Option<Key>) -> Result<Vec<HeldCall>, StoreError> {
         let range = KeyRange { prefix: HELD_CALLS.to_owned(), after, limit: PAGE };
-        let markers = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?.entries;
+        let markers = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?.entries;
         let markers: Vec<_> = markers.into_iter().filter_map(|(key, _)| Some((last_id(&key)?, key))).collect();
         if markers.is_empty() {
             return Ok(Vec::new());
         }
 
         let keys: Vec<_> = markers.iter().map(|(id, _)| call_key(*id)).collect();
-        let calls = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
+        let calls = self.deps.keys.get(&self.store, &keys, Consistency::Fresh).await?;
         let held = markers.into_iter().zip(calls);
         Ok(held.map(|((id, marker), call)| HeldCall { marker, live: call.map(|entry| (id, entry)) }).collect())
     }

@@ -125,8 +125,8 @@ impl CallQueue {
         max_bytes: u64,
         expires_ms: u64,
     ) -> Result<StoredBody, StoreError> {
-        let stored = store_body(&self.parts.bodies, name, body, max_bytes, expires_ms).await?;
-        if let (StoredBody::Inline(bytes), Some(bodies)) = (&stored, &self.parts.bodies)
+        let stored = store_body(&self.deps.bodies, name, body, max_bytes, expires_ms).await?;
+        if let (StoredBody::Inline(bytes), Some(bodies)) = (&stored, &self.deps.bodies)
             && bytes.len() > MAX_INLINE_BYTES_IF_OVERFULL
             && self.check_space(&name.namespace, Pressure::Overfull).await.is_err()
         {
@@ -140,7 +140,7 @@ impl CallQueue {
 
     /// Deletes large bodies that are no longer needed. If that fails, they expire.
     pub(crate) async fn delete_bodies(&self, names: &[BodyName]) {
-        let Some(bodies) = &self.parts.bodies else { return };
+        let Some(bodies) = &self.deps.bodies else { return };
         for name in names {
             if let Err(error) = bodies.delete(name).await {
                 tracing::debug!(id = %name.id, %error, "body of a call was not deleted and expires later");

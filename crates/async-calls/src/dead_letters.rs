@@ -96,7 +96,7 @@ impl CallQueue {
         }
         let after = filter.after.as_ref().and_then(|after| format!("d/{after}").parse().ok());
         let range = KeyRange { prefix: filter.prefix(), after, limit: limit.clamp(1, PAGE) };
-        let index = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+        let index = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
         let last = index.entries.last().and_then(|(key, _)| key.as_str().strip_prefix("d/"));
         let ids = index.entries.iter().filter_map(|(key, _)| parse_index(key)).collect();
         Ok((ids, last.filter(|_| index.has_more).map(str::to_owned)))
@@ -105,7 +105,7 @@ impl CallQueue {
     async fn find_letters(&self, filter: &LetterFilter, limit: usize) -> Result<FoundLetters, StoreError> {
         let (ids, next) = self.read_index(filter, limit).await?;
         let keys: Vec<_> = ids.iter().map(|id| dead_letter_key(*id)).collect();
-        let entries = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
+        let entries = self.deps.keys.get(&self.store, &keys, Consistency::Fresh).await?;
 
         let mut letters = Vec::new();
         for (id, entry) in ids.into_iter().zip(entries) {
@@ -159,18 +159,18 @@ impl CallQueue {
         call: CallRecord,
         delay_ms: u64,
     ) -> Result<Option<PreparedCall>, StoreError> {
-        let found = self.parts.keys.get(&self.store, &[request_key(id)], Consistency::Fresh).await?;
+        let found = self.deps.keys.get(&self.store, &[request_key(id)], Consistency::Fresh).await?;
         let Some(entry) = found.into_iter().next().flatten() else { return Ok(None) };
         let mut request = StoredRequest::decode(&entry.value)?;
 
-        let accepted_ms = self.parts.clock.now_ms();
+        let accepted_ms = self.deps.clock.now_ms();
         let max_age_ms = call.policy.max_age_ms.saturating_add(delay_ms);
         if matches!(request.body, StoredBody::Object(_)) {
             // Stored again, so that it lives as long as the call.
             let expires_ms = accepted_ms.saturating_add(max_age_ms + to_millis(self.config.keep_dead_letters));
-            let body = load_body(&self.parts.bodies, &request.body).await?;
+            let body = load_body(&self.deps.bodies, &request.body).await?;
             let name = BodyName { namespace: call.function.namespace.clone(), id, part: BodyPart::Request };
-            request.body = store_body(&self.parts.bodies, &name, body, self.config.max_body.0, expires_ms).await?;
+            request.body = store_body(&self.deps.bodies, &name, body, self.config.max_body.0, expires_ms).await?;
         }
 
         let order = match call.order {
@@ -199,7 +199,7 @@ impl CallQueue {
 
             let mut bodies = Vec::new();
             for FoundLetter { id, letter, .. } in &letters {
-                let found = self.parts.keys.get(&self.store, &[request_key(*id)], Consistency::Local).await?;
+                let found = self.deps.keys.get(&self.store, &[request_key(*id)], Consistency::Local).await?;
                 let request = found.iter().flatten().find_map(|entry| StoredRequest::decode(&entry.value).ok());
                 bodies.extend(unshared_bodies(*id, letter, request.as_ref()));
             }
@@ -220,13 +220,13 @@ impl CallQueue {
         for change in changes {
             let is_full = (BatchSize::of(&batch) + BatchSize::of(&change)).exceeds(MAX_BATCH);
             if is_full && !batch.is_empty() {
-                self.parts.keys.write(&self.store, std::mem::take(&mut batch)).await?;
+                self.deps.keys.write(&self.store, std::mem::take(&mut batch)).await?;
             }
             batch.extend(change);
         }
 
         if !batch.is_empty() {
-            self.parts.keys.write(&self.store, batch).await?;
+            self.deps.keys.write(&self.store, batch).await?;
         }
         Ok(())
     }

@@ -319,7 +319,7 @@ impl Dispatcher {
     }
 
     fn now_ms(&self) -> u64 {
-        self.queue.parts.clock.now_ms()
+        self.queue.deps.clock.now_ms()
     }
 
     /// A drained leader starts calls only if other nodes can run them. A stopping node starts none, and neither does a
@@ -334,7 +334,7 @@ impl Dispatcher {
 
     fn has_workers(&self) -> bool {
         let nodes = Arc::clone(&self.nodes.borrow());
-        let catalog = self.queue.parts.catalog.borrow();
+        let catalog = self.queue.deps.catalog.borrow();
         nodes.nodes.values().any(|node| serves(node, &catalog))
     }
 }

@@ -35,7 +35,7 @@ impl CallQueue {
         request: Option<&StoredRequest>,
     ) -> Vec<Write> {
         let retention = self.config.retention();
-        let catalog = Arc::clone(&self.parts.catalog.borrow());
+        let catalog = Arc::clone(&self.deps.catalog.borrow());
         let context = FollowUpContext { request, catalog: &catalog, config: &self.config };
 
         let mut writes = end_writes(id, ended, revision, &retention);
@@ -43,7 +43,7 @@ impl CallQueue {
             writes.extend(accept_writes(&next, &retention));
         }
 
-        for observer in &self.parts.end_observers {
+        for observer in &self.deps.end_observers {
             writes.extend(observer.writes_on_end(id, ended));
         }
         writes
@@ -51,7 +51,7 @@ impl CallQueue {
 
     /// The policy for calls that come from a trigger, and so have no client overrides.
     pub(crate) fn policy_of_function(&self, function: &FunctionName) -> CallPolicy {
-        let catalog = self.parts.catalog.borrow();
+        let catalog = self.deps.catalog.borrow();
         let own = catalog.functions.get(function).map(|function| &function.latest.spec.async_policy);
         self.config.call_policy(own.unwrap_or(&AsyncPolicy::default()), &AsyncPolicy::default())
     }

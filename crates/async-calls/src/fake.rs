@@ -24,7 +24,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    CallQueue, CallQueueParts, CallbackClient, Config, Dispatcher, EndObserver,
+    CallQueue, CallQueueDependencies, CallbackClient, Config, Dispatcher, EndObserver,
     bodies::{BodyName, BodyStore, to_store_error},
     record::{CallPolicy, CallRecord, IMMEDIATELY, LargeBody, Target},
 };
@@ -78,19 +78,24 @@ struct LimitedStore {
 }
 
 impl LimitedStore {
-    fn source(&self, level: Consistency) -> &FakeKeyValueStore {
-        if level == Consistency::Local { &self.replica } else { &self.keys }
+    fn source(&self, consistency: Consistency) -> &FakeKeyValueStore {
+        if consistency == Consistency::Local { &self.replica } else { &self.keys }
     }
 }
 
 #[async_trait]
 impl KeyValueStore for LimitedStore {
-    async fn get(&self, store: &StoreName, keys: &[Key], level: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
-        self.source(level).get(store, keys, level).await
+    async fn get(
+        &self,
+        store: &StoreName,
+        keys: &[Key],
+        consistency: Consistency,
+    ) -> Result<Vec<Option<Entry>>, StoreError> {
+        self.source(consistency).get(store, keys, consistency).await
     }
 
-    async fn list(&self, store: &StoreName, range: &KeyRange, level: Consistency) -> Result<KeyPage, StoreError> {
-        self.source(level).list(store, range, level).await
+    async fn list(&self, store: &StoreName, range: &KeyRange, consistency: Consistency) -> Result<KeyPage, StoreError> {
+        self.source(consistency).list(store, range, consistency).await
     }
 
     async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {
@@ -216,7 +221,7 @@ fn build_queue(
     let with_quota = |quota| Arc::new(LimitedStore { keys: Arc::clone(keys), replica: Arc::clone(replica), quota });
     let rules = AddressRules { allow_networks: vec!["127.0.0.1".parse().unwrap()], ..AddressRules::default() };
     let callbacks = CallbackClient::new(rules, None, Arc::new(|_: &Label| vec![[7; 32]])).unwrap();
-    let parts = CallQueueParts {
+    let parts = CallQueueDependencies {
         keys: with_quota(config.quota()),
         accepts: with_quota(config.accept_quota()),
         bodies: Some(Arc::new(FakeBodies { clock: Some(clock.clone()), ..FakeBodies::default() })),

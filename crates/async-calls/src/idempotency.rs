@@ -94,7 +94,7 @@ impl CallQueue {
         let digest = &request.0[..DIGEST_BYTES];
         let value =
             [&[COMPACT_VERSION][..], id.0.as_bytes(), digest, key.namespace.as_str().as_bytes()].concat().into();
-        let expires_ms = Some(self.parts.clock.now_ms().saturating_add(to_millis(key.keep)));
+        let expires_ms = Some(self.deps.clock.now_ms().saturating_add(to_millis(key.keep)));
         let set = Change::Set { value, expires_ms };
         let if_absent = |row: &Key, change| Write { key: row.clone(), condition: Condition::Absent, change };
 
@@ -126,13 +126,13 @@ impl CallQueue {
 
     async fn is_of_other_caller(&self, key: &IdempotencyKey) -> Result<bool, StoreError> {
         let Some(owned) = key.owned_row() else { return Ok(false) };
-        let found = self.parts.keys.get(&self.store, &[key.row.clone(), owned], Consistency::Fresh).await?;
+        let found = self.deps.keys.get(&self.store, &[key.row.clone(), owned], Consistency::Fresh).await?;
         Ok(matches!(found.as_slice(), [None, Some(_)]))
     }
 
     pub(crate) async fn read_key(&self, key: &IdempotencyKey) -> Result<Option<FirstRequest>, StoreError> {
         let rows: Vec<_> = [&key.row].into_iter().chain(&key.shared_row).cloned().collect();
-        let found = self.parts.keys.get(&self.store, &rows, Consistency::Fresh).await?;
+        let found = self.deps.keys.get(&self.store, &rows, Consistency::Fresh).await?;
         let entry = found.into_iter().flatten().next();
         entry.map(|entry| FirstRequest::decode(&entry.value).ok_or_else(unreadable)).transpose()
     }

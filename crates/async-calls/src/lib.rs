@@ -71,7 +71,7 @@ pub use self::{
     idempotency::IdempotencyKey,
     namespace_log_limit::NamespaceLogLimit,
     options::{CallOptions, MAX_WAIT, PREFERENCE_APPLIED, async_preference, parse_duration},
-    queue::{CallQueue, CallQueueParts, QueueProgress},
+    queue::{CallQueue, CallQueueDependencies, QueueProgress},
     result_response::{CALL_STATE, accepted_response},
     rows::calls_store,
     space::{CALL_ACCOUNTING, Pressure, RowEviction},

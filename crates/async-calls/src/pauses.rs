@@ -46,10 +46,10 @@ impl CallQueue {
     /// # Errors
     /// The store is unavailable.
     pub async fn set_paused(&self, function: &FunctionName, is_paused: bool) -> Result<(), StoreError> {
-        let newest = self.parts.catalog.borrow().functions.get(function).map(|function| function.latest.number.0);
+        let newest = self.deps.catalog.borrow().functions.get(function).map(|function| function.latest.number.0);
         let value = newest.map_or_else(|| "1".to_owned(), |number| format!("v{number}"));
         let change = if is_paused { Change::Set { value: value.into(), expires_ms: None } } else { Change::Delete };
-        self.parts.keys.write(&self.store, vec![Write::new(pause_key(function), change)]).await.map(drop)
+        self.deps.keys.write(&self.store, vec![Write::new(pause_key(function), change)]).await.map(drop)
     }
 
     /// A pause ends when its function is removed, so this is false for a new function with the same name.
@@ -57,8 +57,8 @@ impl CallQueue {
     /// # Errors
     /// The store is unavailable.
     pub async fn is_paused(&self, function: &FunctionName) -> Result<bool, StoreError> {
-        let found = self.parts.keys.get(&self.store, &[pause_key(function)], Consistency::Fresh).await?;
-        let catalog = self.parts.catalog.borrow();
+        let found = self.deps.keys.get(&self.store, &[pause_key(function)], Consistency::Fresh).await?;
+        let catalog = self.deps.catalog.borrow();
         Ok(found.iter().flatten().any(|entry| !has_ended(&entry.value, function, &catalog)))
     }
 }

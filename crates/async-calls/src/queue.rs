@@ -38,7 +38,7 @@ const INITIAL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What the queue needs from the rest of the node.
-pub struct CallQueueParts {
+pub struct CallQueueDependencies {
     /// The store of the calls' group, for all writes except new calls.
     pub keys: Arc<dyn KeyValueStore>,
     /// The same store with the lower quota for new calls.
@@ -71,7 +71,7 @@ pub struct QueueProgress {
 /// Accepts asynchronous calls, and reports their status.
 pub struct CallQueue {
     pub(crate) config: Config,
-    pub(crate) parts: CallQueueParts,
+    pub(crate) deps: CallQueueDependencies,
     pub(crate) store: StoreName,
     pub(crate) writer: Arc<BatchWriter>,
     pub(crate) usage: UsageLimits,
@@ -86,11 +86,11 @@ pub struct CallQueue {
 
 impl CallQueue {
     /// The queue only stores calls. A [`Dispatcher`](crate::Dispatcher) runs them.
-    pub fn new(config: Config, parts: CallQueueParts) -> Arc<Self> {
+    pub fn new(config: Config, deps: CallQueueDependencies) -> Arc<Self> {
         metrics::describe();
         let store = calls_store();
         Arc::new(Self {
-            writer: BatchWriter::new(Arc::clone(&parts.accepts), store.clone()),
+            writer: BatchWriter::new(Arc::clone(&deps.accepts), store.clone()),
             usage: UsageLimits::new(&config),
             waiters: Semaphore::new(config.waiters),
             pressures: KnownPressures::default(),
@@ -101,7 +101,7 @@ impl CallQueue {
             progress: QueueProgress::default(),
             store,
             config,
-            parts,
+            deps,
         })
     }
 
@@ -115,7 +115,7 @@ impl CallQueue {
     /// # Errors
     /// This node is behind, and reaches no current node.
     pub async fn current_catalog(&self) -> Result<Arc<Catalog>, CodedError> {
-        self.parts.current_catalog.read_current().await
+        self.deps.current_catalog.read_current().await
     }
 
     /// Looks up a call. Returns `None` for an unknown id, and once its result or dead letter has been deleted.
@@ -131,7 +131,7 @@ impl CallQueue {
     /// # Errors
     /// The store is unavailable.
     pub async fn find_request(&self, id: InvocationId) -> Result<Option<StoredRequest>, StoreError> {
-        let found = self.parts.keys.get(&self.store, &[request_key(id)], Consistency::Fresh).await?;
+        let found = self.deps.keys.get(&self.store, &[request_key(id)], Consistency::Fresh).await?;
         found.into_iter().flatten().next().map(|entry| StoredRequest::decode(&entry.value)).transpose()
     }
 
@@ -158,7 +158,7 @@ impl CallQueue {
 
     async fn look_up(&self, id: InvocationId, consistency: Consistency) -> Result<Option<StoredCall>, StoreError> {
         let keys = [call_key(id), ended_key(id), dead_letter_key(id)];
-        let found = self.parts.keys.get(&self.store, &keys, consistency).await?;
+        let found = self.deps.keys.get(&self.store, &keys, consistency).await?;
         let [live, ended, dead_letter] = <[Option<Entry>; 3]>::try_from(found).unwrap_or_default();
         if let Some(entry) = live {
             return Ok(Some(StoredCall::Live(Box::new(CallRecord::decode(&entry.value)?))));
@@ -177,7 +177,7 @@ impl CallQueue {
         limit: usize,
     ) -> Result<(Vec<(InvocationId, CallRecord)>, bool), StoreError> {
         let range = KeyRange { prefix: "c/".to_owned(), after: after.map(call_key), limit };
-        let page = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+        let page = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
         let read = |(key, entry): &(Key, Entry)| {
             let id: InvocationId = key.as_str().strip_prefix("c/")?.parse().ok()?;
             Some(CallRecord::decode(&entry.value).map(|call| (id, call)))
@@ -198,7 +198,7 @@ impl CallQueue {
     /// # Errors
     /// `too_large` if the body was dropped for its size, or the object store cannot provide it.
     pub async fn read_body(&self, body: &StoredBody) -> Result<Body, StoreError> {
-        load_body(&self.parts.bodies, body).await
+        load_body(&self.deps.bodies, body).await
     }
 
     /// Cancels an unfinished call. A running attempt is aborted shortly afterwards. Returns the call's current state;
@@ -209,15 +209,15 @@ impl CallQueue {
     pub async fn cancel(&self, id: InvocationId) -> Result<Option<StoredCall>, StoreError> {
         for _ in 0..MAX_TRIES {
             let keys = [call_key(id)];
-            let found = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
+            let found = self.deps.keys.get(&self.store, &keys, Consistency::Fresh).await?;
             let Some(entry) = found.into_iter().next().flatten() else { return self.find(id).await };
 
             let call = CallRecord::decode(&entry.value)?;
-            let ended_ms = self.parts.clock.now_ms();
+            let ended_ms = self.deps.clock.now_ms();
             let ended = EndedCall { call, end: CallEnd::Cancelled, ended_ms, answer: None, why: String::new() };
             let writes = self.writes_on_end(id, &ended, entry.revision, None);
 
-            match self.parts.keys.write(&self.store, writes).await {
+            match self.deps.keys.write(&self.store, writes).await {
                 Ok(_) => {
                     metrics::count_end(CallEnd::Cancelled);
                     return Ok(Some(StoredCall::Ended(Box::new(ended))));
@@ -232,12 +232,12 @@ impl CallQueue {
 
     /// The other features that have rows in the store of calls.
     pub(crate) fn row_evictions(&self) -> impl Iterator<Item = &dyn RowEviction> {
-        self.parts.end_observers.iter().filter_map(|observer| observer.row_eviction())
+        self.deps.end_observers.iter().filter_map(|observer| observer.row_eviction())
     }
 
     /// The keys with which receivers verify a namespace's callbacks.
     pub fn verification_keys(&self, namespace: &Label) -> Vec<String> {
-        self.parts.callbacks.verification_keys(namespace)
+        self.deps.callbacks.verification_keys(namespace)
     }
 }
 

@@ -49,7 +49,7 @@ async fn run_round(
 ) -> Result<(), ReadError> {
     space.enforce(queue, state).await?;
 
-    let catalog = Arc::clone(&queue.parts.catalog.borrow());
+    let catalog = Arc::clone(&queue.deps.catalog.borrow());
     let (pauses, unused_counters) = state.read_in_place(|state| {
         let view = CallsView { state, store: &queue.store, now_ms: 0 };
         (delete_ended_pauses(view, &catalog), counters.deletions(view))

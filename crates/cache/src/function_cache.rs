@@ -266,9 +266,9 @@ fn wall_time() -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(SystemClock.now_ms())
 }
 
-fn hash_parts(parts: &[&str]) -> SharingKey {
+fn hash_fields(fields: &[&str]) -> SharingKey {
     let mut hash = blake3::Hasher::new();
-    for part in parts {
+    for part in fields {
         hash.update(part.as_bytes()).update(b"\n");
     }
     SharingKey(hash.finalize().into())

@@ -38,5 +38,5 @@ pub use self::{
         CacheSubject, InvalidPurge, PeerState, PurgeCluster, PurgeMark, PurgeOutcome, PurgePeer, PurgePeers,
         PurgeSelection, PurgeWatch, PurgedSet, PurgedStore, Purges,
     },
-    shared_invoke::{CacheParts, CachingInvoke},
+    shared_invoke::{CacheDependencies, CachingInvoke},
 };

@@ -19,7 +19,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use self::parts::CacheParts;
+pub use self::dependencies::CacheDependencies;
 use crate::{
     byte_range::{begins_within, wants_range},
     cache_control::CacheControl,
@@ -37,9 +37,9 @@ use crate::{
 };
 
 mod compressed_forms; // of stored replies
+mod dependencies;
 mod early; // replies for requests that are not calls yet
-mod hits; // replies from the cache, and their refreshes
-mod parts; // what the cache needs of its node
+mod hits; // replies from the cache, and their refreshes // what the cache needs of its node
 
 /// Reads the load of this node's worker, for replies that come from the cache.
 type LoadSource = Box<dyn Fn() -> LoadReport + Send + Sync>;
@@ -65,7 +65,7 @@ pub(crate) struct CacheContext {
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) metrics: CacheMetrics,
     pub(crate) stop: CancellationToken,
-    parts: CacheParts,
+    deps: CacheDependencies,
     /// When the node's log last named a reply that was too large.
     too_large_log: LogLimit,
 }
@@ -78,14 +78,14 @@ const MISS_COALESCING: CoalesceOptions =
 
 impl CachingInvoke {
     /// For a gateway, whose replies carry no load.
-    pub fn new(config: Config, parts: CacheParts, inner: Arc<dyn Invoke>, scope: SharingScope) -> Arc<Self> {
-        Self::with_load(config, parts, inner, scope, LoadReport::default)
+    pub fn new(config: Config, deps: CacheDependencies, inner: Arc<dyn Invoke>, scope: SharingScope) -> Arc<Self> {
+        Self::with_load(config, deps, inner, scope, LoadReport::default)
     }
 
     /// For a worker, whose replies all carry its load.
     pub fn with_load<L>(
         config: Config,
-        parts: CacheParts,
+        deps: CacheDependencies,
         inner: Arc<dyn Invoke>,
         scope: SharingScope,
         load: L,
@@ -93,12 +93,12 @@ impl CachingInvoke {
     where
         L: Fn() -> LoadReport + Send + Sync + 'static,
     {
-        Self::with_seams(config, parts, inner, scope, Box::new(load), Arc::new(SystemClock), Arc::new(OsEntropy))
+        Self::with_seams(config, deps, inner, scope, Box::new(load), Arc::new(SystemClock), Arc::new(OsEntropy))
     }
 
     fn with_seams(
         config: Config,
-        parts: CacheParts,
+        deps: CacheDependencies,
         inner: Arc<dyn Invoke>,
         scope: SharingScope,
         load: LoadSource,
@@ -114,9 +114,9 @@ impl CachingInvoke {
             refresh_slots: Arc::new(Semaphore::new(config.refreshes.min(Semaphore::MAX_PERMITS))),
             metrics: CacheMetrics::new(scope),
             stop: CancellationToken::new(),
-            too_large_log: LogLimit::new(1, parts::WARNING_INTERVAL),
+            too_large_log: LogLimit::new(1, dependencies::WARNING_INTERVAL),
             config,
-            parts,
+            deps,
             inner,
             clock,
             entropy,
@@ -144,7 +144,7 @@ impl CachingInvoke {
         if !may_share(&sharing, call.request.headers()) {
             return self.run_alone(call, ForwardReason::Bypass).await;
         }
-        let arrived_at = self.context.parts.purges.position();
+        let arrived_at = self.context.deps.purges.position();
         let mut failures = 0;
         let mut mismatches = 0;
         loop {
@@ -324,7 +324,7 @@ enum CacheOutcome {
 
 impl CacheContext {
     fn observe(&self, query: CacheQuery<'_>) -> Validity {
-        Validity::observe(&self.uris, &self.parts.purges, query.call, query.sharing)
+        Validity::observe(&self.uris, &self.deps.purges, query.call, query.sharing)
     }
 
     pub(crate) fn now(&self) -> SystemTime {

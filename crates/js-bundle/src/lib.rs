@@ -4,7 +4,7 @@
 //! Knows: TypeScript, JSX, CommonJS, how bundlers for Workers resolve imports, and the artifact's format (defined in
 //! `crates/js/library/runtime/bundle.js`). Does not know: manifests, uploads, how the artifact is evaluated.
 mod artifact; // the JSON that is uploaded
-mod bundle_parts; // the artifact, with its handlers and variables
+mod bundle_output; // the artifact, with its handlers and variables
 mod compile; // one file to JavaScript
 mod deno; // calls of its API that cannot work
 mod entry; // the first module of a project
@@ -33,7 +33,7 @@ mod wrong_results; // what only seems to work on the snapshot engine
 use std::path::{Path, PathBuf};
 
 pub use self::{
-    bundle_parts::{Bundle, Handler},
+    bundle_output::{Bundle, Handler},
     file_kind::is_script,
     options::{BundleOptions, BundleRules, Engine},
     resolve::json::parse_jsonc,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use onrush_acme::{CertificateFollower, Issuer, IssuerParts};
+use onrush_acme::{CertificateFollower, Issuer, IssuerDependencies};
 use onrush_catalog::CatalogStore as _;
 use onrush_server::BoundServer;
 
@@ -23,7 +23,8 @@ pub(crate) fn start_acme(
     let store = control.local.consensus.clone();
     let follower =
         CertificateFollower::new(config.clone(), store.watch(), base.vault(), Arc::clone(&base.host_certificates));
-    let parts = IssuerParts { store, control: control.clone(), vault: base.vault(), clock: Arc::clone(&base.clock) };
+    let parts =
+        IssuerDependencies { store, control: control.clone(), vault: base.vault(), clock: Arc::clone(&base.clock) };
 
     let following = follower.clone().run(supervisor.stop_of(Stage::Work));
     let issuer = Issuer::new(config, parts);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use async_trait::async_trait;
 use onrush_async_calls::{
-    BodyName, BodyPart, BodyStore, CallQueue, CallQueueParts, CallbackClient, Webhooks, record::LargeBody,
+    BodyName, BodyPart, BodyStore, CallQueue, CallQueueDependencies, CallbackClient, Webhooks, record::LargeBody,
 };
 use onrush_invoke::Body;
 use onrush_kv::{Key, StoreError};
@@ -39,7 +39,7 @@ pub(crate) fn build_call_queue(
     let callbacks = CallbackClient::new(egress.address_rules(), egress.authorities.as_deref(), Arc::new(signing_keys))
         .map_err(anyhow::Error::msg)
         .context("[tune.wasm.egress] authorities")?;
-    let parts = CallQueueParts {
+    let parts = CallQueueDependencies {
         keys: ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, config.quota()),
         // Accepted calls still finish on a low disk, which frees their space.
         accepts: disks.guard(ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, config.accept_quota())),

@@ -5,7 +5,7 @@ mod pictures; // their service, and the owner of their sources
 use std::sync::Arc;
 
 use onrush_api::{Api, ApiDependencies, AuditLog};
-use onrush_assets::{Assets, AssetsParts, FileInvoke};
+use onrush_assets::{Assets, AssetsDependencies, FileInvoke};
 use onrush_async_calls::AttemptHost;
 use onrush_blobs::LocalArtifactStore;
 use onrush_cache::CachingInvoke;
@@ -19,16 +19,16 @@ use onrush_proto::{
     artifacts::ArtifactClient,
     worker::{RemoteLenders, RemoteNode},
 };
-use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
+use onrush_router::{LocalWorker, PeerClient, Router, RouterDependencies};
 use onrush_runtime::Runtime;
 use onrush_sandbox::{Confinement, Isolation};
 use onrush_seams::OsEntropy;
 use onrush_store_api::SignedObjects;
 use onrush_system::DiskReserve;
 use onrush_trust::Authenticator;
-use onrush_worker::{LogDirectory, Worker, WorkerParts};
+use onrush_worker::{LogDirectory, Worker, WorkerDependencies};
 
-use self::pictures::PictureParts;
+use self::pictures::PictureDependencies;
 use crate::{
     Settings,
     acme::start_acme,
@@ -165,7 +165,7 @@ fn build_call_path(
     let worker = build_worker(base, context, runtimes.to_vec(), artifacts.clone());
     // Replies that the whole cluster shares are cached in front of one worker, all others at each gateway.
     let cached_worker = build_worker_cache(base, context, &worker, data);
-    let picture_parts = PictureParts::new(assets, &data.purges);
+    let picture_parts = PictureDependencies::new(assets, &data.purges);
     let picture_host = picture_parts.build_host(base, context, &worker, cached_worker.clone())?;
     let router = build_router(base, context, &worker, &picture_host);
     let pictures = picture_parts.build_service(base, router.clone())?;
@@ -238,7 +238,7 @@ async fn open_artifact_store(
 
 fn build_assets(context: &NodeContext, artifacts: Arc<LocalArtifactStore>) -> Arc<Assets> {
     let catalog = context.catalog.clone();
-    Assets::new(AssetsParts {
+    Assets::new(AssetsDependencies {
         artifacts,
         catalog,
         clock: Arc::clone(&context.clock),
@@ -264,7 +264,7 @@ fn build_worker(
     artifacts: Arc<LocalArtifactStore>,
 ) -> Arc<Worker> {
     let reserve = DiskReserve { bytes: base.settings.tune.artifacts.reserve.0 };
-    let parts = WorkerParts {
+    let parts = WorkerDependencies {
         log_directory: Some(LogDirectory { path: data_paths(&base.dir).logs, reserve }),
         node_name: context.name.as_str().into(),
         me: context.me,
@@ -310,7 +310,7 @@ fn build_router(
         let node = Arc::new(RemoteNode::new(node, peers.clone()));
         PeerClient { invoke: node.clone(), probe: node }
     };
-    let parts = RouterParts {
+    let parts = RouterDependencies {
         me: context.me,
         local: base.settings.roles.worker.then(local),
         peers: Arc::new(remote),

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use onrush_catalog::Catalog;
 use onrush_egress::{HostConnector, public_tls};
-use onrush_sql::{DatabaseCatalog, Databases, DatabasesParts, Members, VoterState};
+use onrush_sql::{DatabaseCatalog, Databases, DatabasesDependencies, Members, VoterState};
 use onrush_trust::{Vault, open_secret};
 use onrush_types::{ClusterView, DatabaseName, DatabaseSpec, NodeId, SecretName, SecretValue};
 use tokio::sync::watch;
@@ -38,7 +38,7 @@ impl DatabaseCatalog for LocalCatalog {
 
 pub(crate) fn build_databases(base: &NodeBase, context: &NodeContext) -> anyhow::Result<Arc<Databases>> {
     let egress = &base.settings.tune.wasm.egress;
-    Ok(Databases::new(DatabasesParts {
+    Ok(Databases::new(DatabasesDependencies {
         me: context.me,
         catalog: Arc::new(LocalCatalog { catalog: context.catalog.clone(), vault: base.vault() }),
         peers: Arc::new(RemotePools(context.connect_peers())),

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use onrush_cache::{CacheParts, PeerState, PurgeCluster, PurgePeer, PurgePeers, Purges};
+use onrush_cache::{CacheDependencies, PeerState, PurgeCluster, PurgePeer, PurgePeers, Purges};
 use onrush_catalog::Catalog;
 use onrush_progress::Progress;
 use onrush_proto::{peers::PeerChannels, purges::exchange_purges};
@@ -84,9 +84,9 @@ pub(crate) fn start_purges(base: &NodeBase, purges: &Arc<Purges>, supervisor: &m
     });
 }
 
-pub(crate) fn build_cache_parts(purges: &Arc<Purges>, worker: &Arc<Worker>) -> CacheParts {
+pub(crate) fn build_cache_parts(purges: &Arc<Purges>, worker: &Arc<Worker>) -> CacheDependencies {
     let worker = Arc::clone(worker);
-    CacheParts {
+    CacheDependencies {
         purges: Arc::clone(purges),
         compress: |compression, response| Box::pin(onrush_filters::compress_response(compression, response)),
         log: Arc::new(move |target, text| worker.log_line(target, text)),

@@ -104,12 +104,17 @@ struct GuardedStore {
 
 #[async_trait]
 impl KeyValueStore for GuardedStore {
-    async fn get(&self, store: &StoreName, keys: &[Key], level: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
-        self.store.get(store, keys, level).await
+    async fn get(
+        &self,
+        store: &StoreName,
+        keys: &[Key],
+        consistency: Consistency,
+    ) -> Result<Vec<Option<Entry>>, StoreError> {
+        self.store.get(store, keys, consistency).await
     }
 
-    async fn list(&self, store: &StoreName, range: &KeyRange, level: Consistency) -> Result<KeyPage, StoreError> {
-        self.store.list(store, range, level).await
+    async fn list(&self, store: &StoreName, range: &KeyRange, consistency: Consistency) -> Result<KeyPage, StoreError> {
+        self.store.list(store, range, consistency).await
     }
 
     async fn write(&self, store: &StoreName, writes: Vec<Write>) -> Result<Written, StoreError> {

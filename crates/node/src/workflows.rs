@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use onrush_async_calls::{CallQueue, EndObserver};
 use onrush_kv_raft::{GroupHost, LocalReplica, ReplicatedStore, StoreGroup};
-use onrush_workflows::{StepObserver, StepRules, Workflows, WorkflowsParts};
+use onrush_workflows::{StepObserver, StepRules, Workflows, WorkflowsDependencies};
 
 use crate::{context::NodeContext, node_base::NodeBase};
 
@@ -30,7 +30,7 @@ pub(crate) fn build_workflows(
     calls: &Arc<CallQueue>,
 ) -> Arc<Workflows> {
     let rules = step_rules(base, context);
-    let parts = WorkflowsParts {
+    let parts = WorkflowsDependencies {
         keys: ReplicatedStore::with_quota(Arc::clone(host), StoreGroup::Calls, rules.calls.quota()),
         calls: Arc::clone(calls),
         clock: Arc::clone(&context.clock),

@@ -39,7 +39,7 @@ use crate::{
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What a [`PictureHost`] uses.
-pub struct HostParts {
+pub struct HostDependencies {
     /// Gets all calls that are not jobs.
     pub next: Arc<dyn Invoke>,
     /// Runs the component.
@@ -62,7 +62,7 @@ pub struct HostParts {
 pub struct PictureHost(Arc<HostState>);
 
 struct HostState {
-    parts: HostParts,
+    deps: HostDependencies,
     tasks: Mutex<HashMap<SourceKey, mpsc::Sender<Waiter>>>,
     queues: RenderQueues,
     /// Of a variant or, without one, of the whole source. A hostile file is not decoded again for each request.
@@ -71,9 +71,9 @@ struct HostState {
 
 impl PictureHost {
     /// Its background work is [`Self::run`].
-    pub fn new(parts: HostParts) -> Arc<Self> {
+    pub fn new(deps: HostDependencies) -> Arc<Self> {
         let refusals = Cache::builder().max_capacity(4_096).time_to_live(Duration::from_secs(60)).build();
-        Arc::new(Self(Arc::new(HostState { parts, tasks: Mutex::default(), queues: RenderQueues::new(), refusals })))
+        Arc::new(Self(Arc::new(HostState { deps, tasks: Mutex::default(), queues: RenderQueues::new(), refusals })))
     }
 
     /// Removes what is not needed any more, regularly and after each change of the catalog.
@@ -83,9 +83,9 @@ impl PictureHost {
                 let current = Arc::clone(&catalog.borrow_and_update());
                 // A node that is still joining knows no functions.
                 if current.cluster.is_some() {
-                    self.0.parts.store.sweep(&current).await;
+                    self.0.deps.store.sweep(&current).await;
                 }
-                self.0.parts.fonts.sweep();
+                self.0.deps.fonts.sweep();
                 if let Ok(Err(_)) = tokio::time::timeout(SWEEP_INTERVAL, catalog.changed()).await {
                     return std::future::pending::<()>().await;
                 }
@@ -97,9 +97,9 @@ impl PictureHost {
     async fn answer(&self, call: Invocation) -> Result<Reply, InvokeError> {
         let late = |_| Err(InvokeError::deadline(Reached::MaybeRan, "the picture was not ready in time").into());
         let outcome = call.deadline.bound(self.find(call.target, call.request)).await.unwrap_or_else(late);
-        let load = (self.0.parts.load)();
+        let load = (self.0.deps.load)();
         match outcome.map_or_else(PictureError::into_response, write_outcome) {
-            Ok(response) => Ok(Reply { response, node: Arc::clone(&self.0.parts.node), load }),
+            Ok(response) => Ok(Reply { response, node: Arc::clone(&self.0.deps.node), load }),
             Err(error) => Err(error.with_load(load)),
         }
     }
@@ -107,7 +107,7 @@ impl PictureHost {
     /// `None` if the job must be sent again with its source.
     async fn find(&self, target: CallTarget, request: Request<Body>) -> Result<Option<Picture>, PictureError> {
         let CallTarget { function, fallback, .. } = target;
-        let HostParts { store, fonts, reader, .. } = &self.0.parts;
+        let HostDependencies { store, fonts, reader, .. } = &self.0.deps;
         let (head, body) = request.into_parts();
         let job = Job::of_request(&head)?;
         let original: Option<Bytes> = if body.is_end_stream() {
@@ -151,6 +151,6 @@ impl Invoke for PictureHost {
     where
         Self: 'b,
     {
-        if call.target.version == BUILT_IN { box_future(|| self.answer(call)) } else { self.0.parts.next.invoke(call) }
+        if call.target.version == BUILT_IN { box_future(|| self.answer(call)) } else { self.0.deps.next.invoke(call) }
     }
 }

@@ -23,9 +23,9 @@ mod store; // results on disk
 pub use self::{
     component::{COMPONENT_NAME, component_spec, write_component},
     fonts::{FontFiles, FontLibrary},
-    host::{HostParts, PictureHost},
+    host::{HostDependencies, PictureHost},
     picture_url::PictureUrl,
-    service::{PictureService, ServiceParts, Site, UrlRequest},
+    service::{PictureService, ServiceDependencies, Site, UrlRequest},
     source::SourceReader,
     store::ResultStore,
 };

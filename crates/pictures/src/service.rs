@@ -42,7 +42,7 @@ const MAX_EAGER_BYTES: usize = 64 << 10;
 const EMBEDDED: &str = "embedded";
 
 /// What a [`PictureService`] uses.
-pub struct ServiceParts {
+pub struct ServiceDependencies {
     /// Delivers jobs.
     pub router: Arc<dyn Invoke>,
     /// Downloads sources from the hosts in `remote`.
@@ -59,7 +59,7 @@ type RequestFlights<V> = Flights<[u8; blake3::OUT_LEN], Option<Result<V, Picture
 
 /// Answers `/cdn-cgi/image/` and the binding.
 pub struct PictureService {
-    parts: ServiceParts,
+    deps: ServiceDependencies,
     /// Those that are the same for all clients, by their URL and `etag`, so that their content is not read again.
     sources: Cache<blake3::Hash, Arc<KnownSource>>,
     reads: RequestFlights<OpenSource>,
@@ -81,7 +81,7 @@ struct FunctionJob<'j> {
 
 impl PictureService {
     /// Its metrics go to the recorder that is installed now.
-    pub fn new(parts: ServiceParts) -> Arc<Self> {
+    pub fn new(deps: ServiceDependencies) -> Arc<Self> {
         // Owners expire what they are not asked for, so results do not stay here for long.
         let results = Cache::builder()
             .max_capacity(MEMORY_BYTES)
@@ -90,7 +90,7 @@ impl PictureService {
             .build();
         let sources = Cache::builder().max_capacity(10_000).time_to_idle(Duration::from_secs(3_600)).build();
         let metrics = RequestMetrics::new();
-        Arc::new(Self { parts, sources, reads: Flights::default(), results, jobs: Flights::default(), metrics })
+        Arc::new(Self { deps, sources, reads: Flights::default(), results, jobs: Flights::default(), metrics })
     }
 
     /// Checks a version for its deploy.
@@ -98,7 +98,7 @@ impl PictureService {
     /// # Errors
     /// `bad_request` if a font is missing or unusable.
     pub async fn check(&self, function: &FunctionName, spec: &FunctionSpec) -> Result<(), InvokeError> {
-        self.parts.fonts.check(function, spec).await
+        self.deps.fonts.check(function, spec).await
     }
 
     /// Answers `POST pictures/OPTIONS` or `POST pictures/info` of a function, whose body is the source. `path` is what
@@ -134,8 +134,8 @@ impl PictureService {
         }
         let stated = if matches!(path, "info" | EMBEDDED) { None } else { Some(Options::parse(path)?.output) };
 
-        let mark = self.parts.purges.mark(&function.namespace);
-        let content = self.parts.reader.read(&function.namespace, body, announced_length(&head.headers)).await?;
+        let mark = self.deps.purges.mark(&function.namespace);
+        let content = self.deps.reader.read(&function.namespace, body, announced_length(&head.headers)).await?;
         let size = content.len();
         let source = SourceId::of(&content).await?;
         let output = if path == EMBEDDED { Some(Output::embedded(source.is_svg)) } else { stated };
@@ -186,7 +186,7 @@ impl PictureService {
         let deadline = Deadline::after(component::TIMEOUT);
         let attempt = || async {
             let call = job.to_call(function, source.clone(), deadline)?;
-            read_outcome(self.parts.router.invoke(call).await?.response).await
+            read_outcome(self.deps.router.invoke(call).await?.response).await
         };
         match attempt().await {
             Err(PictureError::Failed(error)) if error.code == Code::OutcomeUnknown => attempt().await,

@@ -21,5 +21,5 @@ mod metrics;
 
 pub use self::{
     config::Config,
-    router::{LocalWorker, PeerClient, PeerClients, Router, RouterParts},
+    router::{LocalWorker, PeerClient, PeerClients, Router, RouterDependencies},
 };

@@ -69,7 +69,7 @@ impl<F: Fn(NodeId) -> PeerClient + Send + Sync> PeerClients for F {
 }
 
 /// What a [`Router`] needs from the node.
-pub struct RouterParts {
+pub struct RouterDependencies {
     /// This node's id.
     pub me: NodeId,
     /// This node's worker, if it has one.
@@ -116,22 +116,22 @@ pub struct Router {
 
 impl Router {
     /// A router that accepts calls at once. Its background work is [`Router::run`].
-    pub fn new(config: Config, parts: RouterParts) -> Arc<Self> {
+    pub fn new(config: Config, deps: RouterDependencies) -> Arc<Self> {
         let now = Instant::now();
-        let watch = ClusterWatch { view: parts.view, catalog: parts.catalog };
+        let watch = ClusterWatch { view: deps.view, catalog: deps.catalog };
         let params = PolicyParams::from(&config);
-        let local = parts.local.map(|LocalWorker { invoke, load }| {
-            let node = NodeHandle::new(parts.me, invoke, None, 0.0);
+        let local = deps.local.map(|LocalWorker { invoke, load }| {
+            let node = NodeHandle::new(deps.me, invoke, None, 0.0);
             LocalNode { node, load }
         });
         let retry_budget = RetryBudget::new(config.retry_percent, config.retry_per_second, now);
         let router = Self {
-            me: parts.me,
+            me: deps.me,
             local,
-            peers: parts.peers,
+            peers: deps.peers,
             endpoints: ArcSwap::from_pointee(Endpoints::new(watch.clone(), |_| None)),
             watch,
-            entropy: parts.entropy,
+            entropy: deps.entropy,
             nodes: Mutex::default(),
             model: LatencyModel::new(&params, config.known_functions),
             versions: VersionHealth::default(),

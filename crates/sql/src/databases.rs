@@ -33,7 +33,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(3);
 const SEARCH_BACKOFF: Duration = Duration::from_millis(100);
 
 /// What [`Databases`] is built from.
-pub struct DatabasesParts {
+pub struct DatabasesDependencies {
     /// This node.
     pub me: NodeId,
     /// Definitions and secrets.
@@ -85,8 +85,8 @@ struct EntryState {
 
 impl Databases {
     /// Connections run on the current runtime. Nothing is served before [`Self::update`].
-    pub fn new(parts: DatabasesParts) -> Arc<Self> {
-        let DatabasesParts { me, catalog, peers, hosts, tls, traces } = parts;
+    pub fn new(deps: DatabasesDependencies) -> Arc<Self> {
+        let DatabasesDependencies { me, catalog, peers, hosts, tls, traces } = deps;
         Arc::new(Self {
             me,
             catalog,

@@ -27,7 +27,7 @@ mod value_json; // types
 pub use self::migrations::fuzzing;
 pub use self::{
     cluster::{Database, DatabaseCatalog, NoReport, PoolPeers, RequestRecord, RequestSink},
-    databases::{Databases, DatabasesParts},
+    databases::{Databases, DatabasesDependencies},
     error::SqlError,
     migrations::{
         MAX_MIGRATION_BYTES, MAX_MIGRATION_FILES, MigrationListener, Migrations, Migrator, is_migration_content,

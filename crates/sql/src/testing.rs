@@ -13,8 +13,8 @@ use onrush_types::{DatabaseName, DatabaseSpec, NodeId, SecretName, SecretValue};
 use parking_lot::Mutex;
 
 use crate::{
-    Attempt, Caller, Database, DatabaseCatalog, Databases, DatabasesParts, Members, NoReport, PoolPeers, PoolStatus,
-    SqlRequest, VoterState,
+    Attempt, Caller, Database, DatabaseCatalog, Databases, DatabasesDependencies, Members, NoReport, PoolPeers,
+    PoolStatus, SqlRequest, VoterState,
 };
 
 /// One node's catalog.
@@ -50,11 +50,11 @@ impl FakePeers {
         me: NodeId,
         catalog: Arc<FakeCatalog>,
         authorities: Option<&Path>,
-    ) -> DatabasesParts {
+    ) -> DatabasesDependencies {
         let loopback = "127.0.0.0/8".parse().expect("it is a network");
         let hosts = HostConnector::new(AddressRules { allow_networks: vec![loopback], deny_networks: Vec::new() });
         let tls = public_tls(authorities).expect("the test has written the file");
-        DatabasesParts { me, catalog, peers: self.clone(), hosts, tls, traces: None }
+        DatabasesDependencies { me, catalog, peers: self.clone(), hosts, tls, traces: None }
     }
 
     fn reach(&self, node: NodeId) -> Result<Arc<Databases>, NoReport> {

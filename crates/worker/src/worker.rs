@@ -46,7 +46,7 @@ mod shares; // when a call may run on this node's own share of a cap
 pub use self::background::RunError;
 
 /// What a [`Worker`] needs from the node.
-pub struct WorkerParts {
+pub struct WorkerDependencies {
     /// This node's name, for replies and log lines.
     pub node_name: Arc<str>,
     /// This node's id.
@@ -93,14 +93,14 @@ pub struct Worker {
 
 impl Worker {
     /// A worker that accepts calls at once. Its background work is [`Worker::run`].
-    pub fn new(config: Config, parts: WorkerParts) -> Arc<Self> {
+    pub fn new(config: Config, deps: WorkerDependencies) -> Arc<Self> {
         let metrics = Arc::new(WorkerMetrics::new());
-        let clock = Arc::clone(&parts.clock);
-        let logs = LogRing::new(config.logs.clone(), Arc::clone(&parts.node_name), parts.clock, parts.log_directory);
+        let clock = Arc::clone(&deps.clock);
+        let logs = LogRing::new(config.logs.clone(), Arc::clone(&deps.node_name), deps.clock, deps.log_directory);
         let resources = PrepareResources {
-            runtimes: parts.runtimes,
-            artifacts: parts.artifacts,
-            secrets: SecretSource { vault: parts.vault, catalog: parts.catalog.clone() },
+            runtimes: deps.runtimes,
+            artifacts: deps.artifacts,
+            secrets: SecretSource { vault: deps.vault, catalog: deps.catalog.clone() },
             logs: Arc::clone(&logs),
             metrics: Arc::clone(&metrics),
             clock,
@@ -110,11 +110,11 @@ impl Worker {
             prefetch_limit: config.prefetch.min(config.prepared_versions),
             memory_share: config.memory_share,
             memory_interval: config.memory_interval,
-            node_name: parts.node_name,
-            catalog: parts.catalog,
-            view: parts.view,
-            serving_nodes: ServingNodes::new(parts.me),
-            lenders: parts.lenders,
+            node_name: deps.node_name,
+            catalog: deps.catalog,
+            view: deps.view,
+            serving_nodes: ServingNodes::new(deps.me),
+            lenders: deps.lenders,
             admission: AdmissionController::new(&config, Arc::clone(&metrics)),
             load_meter: LoadMeter::new(AdmissionLimits::new(&config)),
             open_streams: OpenStreams::new(AdmissionLimits::new(&config)),

@@ -79,7 +79,7 @@ impl Workflows {
     /// # Errors
     /// The store is unavailable.
     pub async fn count_held(&self, limit: u64) -> Result<HeldWork, StoreError> {
-        let mut held = self.parts.calls.count_held(limit).await?;
+        let mut held = self.deps.calls.count_held(limit).await?;
         let mut after = None;
         while held.runs < limit {
             let page = self.read_held_runs(after).await?;
@@ -99,7 +99,7 @@ impl Workflows {
         while runs < limit {
             let page = self.read_held_runs(None).await?;
             if page.is_empty() {
-                return Ok(HeldWork { runs, ..self.parts.calls.release_held(limit).await? });
+                return Ok(HeldWork { runs, ..self.deps.calls.release_held(limit).await? });
             }
             self.write(page.iter().flat_map(release_writes).collect()).await?;
             runs += count_running(&page);
@@ -109,7 +109,7 @@ impl Workflows {
 
     async fn read_held_runs(&self, after: Option<Key>) -> Result<Vec<HeldRun>, StoreError> {
         let range = KeyRange { prefix: HELD_RUNS.to_owned(), after, limit: PAGE };
-        let markers = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?.entries;
+        let markers = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?.entries;
         let markers: Vec<_> = markers.iter().filter_map(|(key, marker)| Some((last_id(key)?, marker))).collect();
         if markers.is_empty() {
             return Ok(Vec::new());

@@ -63,7 +63,7 @@ impl Workflows {
         let mut range = KeyRange { prefix, after: None, limit: 0 };
         let mut workflows = BTreeMap::new();
         loop {
-            let page = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+            let page = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
             range.after = page.entries.last().map(|(key, _)| key.clone());
             for (key, entry) in &page.entries {
                 if let Some(name) = parse_name(key.as_str()) {
@@ -75,14 +75,14 @@ impl Workflows {
             }
         }
 
-        let catalog = self.parts.rules.catalog.borrow().clone();
+        let catalog = self.deps.rules.catalog.borrow().clone();
         let released = catalog.workflows.iter().filter(|(name, _)| namespace.is_none_or(|it| *it == name.namespace));
         workflows.extend(released.map(|(name, spec)| (name.clone(), WorkflowSpec::clone(spec))));
         Ok(workflows.into_iter().collect())
     }
 
     async fn check_count(&self, namespace: &Label) -> Result<(), CodedError> {
-        self.parts.calls.check_space(namespace, Pressure::Overfull).await?;
+        self.deps.calls.check_space(namespace, Pressure::Overfull).await?;
         if self.list(Some(namespace)).await.map_err(to_coded_error)?.len() < MAX_WORKFLOWS {
             return Ok(());
         }
@@ -98,7 +98,7 @@ impl Workflows {
             return Err(CodedError { code: Code::BadRequest, why });
         }
 
-        let missing = self.parts.rules.catalog.borrow().missing_step_functions(name, spec);
+        let missing = self.deps.rules.catalog.borrow().missing_step_functions(name, spec);
         if missing.is_empty() {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use onrush_catalog::Catalog;
 use onrush_kv::fake::FakeKeyValueStore;
 use tokio::sync::watch;
 
-use crate::{Config, StepObserver, StepRules, Workflows, WorkflowsParts};
+use crate::{Config, StepObserver, StepRules, Workflows, WorkflowsDependencies};
 
 /// Workflows over these stores, and the queue of their calls. No dispatcher runs the calls.
 pub fn workflows(
@@ -31,6 +31,6 @@ pub fn workflows_with(
     let observer: Arc<dyn EndObserver> = StepObserver::new(rules.clone(), keys.clone());
     let queue = observed_queue(calls, keys, catalog, vec![observer], clock.clone());
     keys.set_accounting(crate::ACCOUNTING);
-    let parts = WorkflowsParts { rules, keys: keys.clone(), calls: Arc::clone(&queue), clock: Arc::new(clock) };
+    let parts = WorkflowsDependencies { rules, keys: keys.clone(), calls: Arc::clone(&queue), clock: Arc::new(clock) };
     (Workflows::new(parts), queue)
 }

@@ -43,5 +43,5 @@ pub use self::{
     runner::Runner,
     start::NewRun,
     status::{StepBody, StepStatus},
-    workflows::{NewSignal, RunPage, Workflows, WorkflowsParts},
+    workflows::{NewSignal, RunPage, Workflows, WorkflowsDependencies},
 };

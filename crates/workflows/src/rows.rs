@@ -243,12 +243,12 @@ impl<'a> RunsView<'a> {
 
     /// The responses to the calls of a step, by their positions.
     pub(crate) fn outputs(&self, id: InvocationId, step: usize) -> Vec<(usize, Entry)> {
-        self.parts(&output_prefix(id, step))
+        self.deps(&output_prefix(id, step))
     }
 
     /// The failed calls of an attempt, by position.
     pub(crate) fn failures(&self, id: InvocationId, attempt: u32) -> Vec<(usize, Entry)> {
-        self.parts(&failure_prefix(id, attempt))
+        self.deps(&failure_prefix(id, attempt))
     }
 
     fn parts(&self, prefix: &str) -> Vec<(usize, Entry)> {

@@ -59,11 +59,11 @@ impl Workflows {
             return Err(refused(Code::BadRequest, why));
         }
 
-        let calls = &self.parts.calls;
+        let calls = &self.deps.calls;
         let catalog = calls.current_catalog().await?;
         let spec = self.find_startable(&catalog, &workflow).await?;
         let namespace = workflow.namespace.clone();
-        let keep = self.parts.rules.calls.keep_keys;
+        let keep = self.deps.rules.calls.keep_keys;
         let key = idempotency_key
             .as_ref()
             .map(|key| IdempotencyKey::new(&namespace, &["run", &workflow.to_string(), key], keep).of_caller(caller));
@@ -76,7 +76,7 @@ impl Workflows {
         let digest = digest_of(&input.body);
         let run = Run::new(workflow, spec, digest, depth, self.now_ms());
         // The policies of the first steps come from the same catalog as the steps.
-        let rules = StepRules { catalog: watch::channel(catalog).1, ..self.parts.rules.clone() };
+        let rules = StepRules { catalog: watch::channel(catalog).1, ..self.deps.rules.clone() };
         let mut writes = RunChange::start(&rules, id, run, input).into_writes();
         // The run's id deduplicates while the run is stored. This row still does after the run is evicted.
         if let Some(key) = &key {
@@ -119,7 +119,7 @@ impl Workflows {
         };
 
         let live = live.and_then(|entry| entry.as_counter()).unwrap_or_default();
-        let max = self.parts.rules.config.runs;
+        let max = self.deps.rules.config.runs;
         if live >= i64::from(max) {
             let why = format!(
                 "namespace {} has {live} runs that have not ended, and {max} are allowed ([tune.workflows] runs)",

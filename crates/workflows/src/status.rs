@@ -163,7 +163,7 @@ impl Workflows {
         let why = "the run has failed before that, has not got there yet, or this body has expired (keep-results)";
         let entry = current.filter(|_| is_current).or(recorded).ok_or_else(|| StoreError::new(Code::NotFound, why))?;
         let StepData { content_type, body } = StepData::decode(&entry.value)?;
-        Ok(StepBody { content_type, body: self.parts.calls.read_body(&body).await? })
+        Ok(StepBody { content_type, body: self.deps.calls.read_body(&body).await? })
     }
 
     /// Waits up to `limit` for a run to end, and presents it as a call whose response is the last step's response.

@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_PAGE: usize = 100;
 
 /// What workflows need from the rest of the node.
-pub struct WorkflowsParts {
+pub struct WorkflowsDependencies {
     /// Must equal the rules of the [`StepObserver`](crate::StepObserver).
     pub rules: StepRules,
     /// The store of the calls' group, for all writes except new runs.
@@ -48,7 +48,7 @@ pub struct WorkflowsParts {
 
 /// The client-facing operations on workflows and runs, available on every node.
 pub struct Workflows {
-    pub(crate) parts: WorkflowsParts,
+    pub(crate) deps: WorkflowsDependencies,
     pub(crate) store: StoreName,
     waiters: Semaphore,
     pub(crate) failed_runs: NamespaceLogLimit,
@@ -88,22 +88,22 @@ fn unknown_run(id: InvocationId) -> CodedError {
 
 impl Workflows {
     /// Runs need a [`Runner`](crate::Runner) on the leader to make progress.
-    pub fn new(parts: WorkflowsParts) -> Arc<Self> {
+    pub fn new(deps: WorkflowsDependencies) -> Arc<Self> {
         metrics::describe();
-        let failed_runs = NamespaceLogLimit::new("failed runs", parts.rules.calls.failure_log_rate);
-        Arc::new(Self { parts, store: calls_store(), waiters: Semaphore::new(MAX_WAITERS), failed_runs })
+        let failed_runs = NamespaceLogLimit::new("failed runs", deps.rules.calls.failure_log_rate);
+        Arc::new(Self { deps, store: calls_store(), waiters: Semaphore::new(MAX_WAITERS), failed_runs })
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
-        self.parts.clock.now_ms()
+        self.deps.clock.now_ms()
     }
 
     pub(crate) async fn write(&self, writes: Vec<Write>) -> Result<Written, StoreError> {
-        self.parts.keys.write(&self.store, writes).await
+        self.deps.keys.write(&self.store, writes).await
     }
 
     pub(crate) async fn get(&self, keys: &[Key], consistency: Consistency) -> Result<Vec<Option<Entry>>, StoreError> {
-        self.parts.keys.get(&self.store, keys, consistency).await
+        self.deps.keys.get(&self.store, keys, consistency).await
     }
 
     /// Stores a client's body under a fresh name, for as long as a run with these steps may need it.
@@ -113,11 +113,11 @@ impl Workflows {
         steps: &[WorkflowStep],
         body: Body,
     ) -> Result<StoredBody, CodedError> {
-        let rules = &self.parts.rules;
+        let rules = &self.deps.rules;
         let keep_ms = rules.allowed_ms(steps).saturating_add(rules.retention().results_ms);
         let name = BodyName { namespace: namespace.clone(), id: InvocationId::new(), part: BodyPart::Request };
         let expires_ms = self.now_ms().saturating_add(keep_ms);
-        self.parts.calls.store_body(&name, body, expires_ms).await.map_err(to_coded_error)
+        self.deps.calls.store_body(&name, body, expires_ms).await.map_err(to_coded_error)
     }
 
     /// Reads a run with its current step's input, or with its result if it has finished.
@@ -177,7 +177,7 @@ impl Workflows {
         let after: Option<Key> = if after.is_empty() { None } else { format!("{prefix}{after}").parse().ok() };
         let limit = if limit == 0 { MAX_PAGE } else { limit.min(MAX_PAGE) };
         let range = KeyRange { prefix: prefix.clone(), after, limit };
-        let index = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+        let index = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
 
         let ids: Vec<_> = index.entries.iter().filter_map(|(key, _)| last_id(key)).collect();
         let keys: Vec<_> = ids.iter().map(|id| state_key(*id)).collect();
@@ -228,7 +228,7 @@ impl Workflows {
                 return Err(refused(Code::Conflict, why));
             }
 
-            let mut changing = RunChange::new(&self.parts.rules, stored, self.now_ms());
+            let mut changing = RunChange::new(&self.deps.rules, stored, self.now_ms());
             change(&mut changing, data.ok_or_else(|| unknown_run(id))?);
             let (run, writes) = changing.into_parts();
             match self.write(writes).await {
@@ -264,7 +264,7 @@ impl Workflows {
         }
 
         let data = StepData { content_type, body: self.store_body(&run.workflow.namespace, &run.steps, body).await? };
-        let expires_ms = run.expires_ms.max(self.now_ms()).saturating_add(self.parts.rules.retention().dead_letters_ms);
+        let expires_ms = run.expires_ms.max(self.now_ms()).saturating_add(self.deps.rules.retention().dead_letters_ms);
         let stored = set(signal_key(id, &name), data.encode(), Some(expires_ms));
         let first = Write { condition: Condition::Absent, ..stored };
         match self.write(vec![first, set(due_immediately(id), Bytes::new(), None)]).await {

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytesize::ByteSize;
-use onrush_async_calls::{CallOptions, CallQueue, CallQueueParts, CallbackClient, Config, NewCall};
+use onrush_async_calls::{CallOptions, CallQueue, CallQueueDependencies, CallbackClient, Config, NewCall};
 use onrush_catalog::CatalogStore as _;
 use onrush_catalog_raft::Consensus;
 use onrush_clock::ClusterClock;
@@ -12,7 +12,7 @@ use onrush_egress::AddressRules;
 use onrush_invoke::Body;
 use onrush_kv_raft::{GroupHost, LocalReplica, ReplicatedStore, StoreGroup};
 use onrush_types::{AsyncPolicy, Code, InvocationId, Label};
-use onrush_workflows::{StepObserver, StepRules, Workflows, WorkflowsParts};
+use onrush_workflows::{StepObserver, StepRules, Workflows, WorkflowsDependencies};
 use rand::{RngExt as _, rngs::SmallRng, seq::IndexedRandom as _};
 use tokio::time::sleep;
 
@@ -63,7 +63,7 @@ pub(crate) fn build(
     };
 
     let signing_keys = Arc::new(|_: &Label| Vec::<[u8; 32]>::new());
-    let parts = CallQueueParts {
+    let parts = CallQueueDependencies {
         keys: with_quota(config.quota()),
         accepts: with_quota(config.accept_quota()),
         bodies: None,
@@ -76,7 +76,7 @@ pub(crate) fn build(
     let queue = CallQueue::new(config.clone(), parts);
 
     let keys = with_quota(config.quota());
-    let parts = WorkflowsParts { keys, calls: Arc::clone(&queue), clock: clock.clone(), rules: rules() };
+    let parts = WorkflowsDependencies { keys, calls: Arc::clone(&queue), clock: clock.clone(), rules: rules() };
     Ok((queue, Workflows::new(parts)))
 }
 

@@ -30,7 +30,7 @@ use onrush_proto::{
     stores::StoresService,
     worker::{MULTIPLEX_PATH, RemoteNode, StreamPolicy, WorkerService},
 };
-use onrush_router::{LocalWorker, PeerClient, Router, RouterParts};
+use onrush_router::{LocalWorker, PeerClient, Router, RouterDependencies};
 use onrush_seams::{Listener, Network, OsEntropy, WallClock as _};
 use onrush_types::{ClusterView, NodeAddresses, NodeId, NodeInfo, Roles};
 use parking_lot::Mutex;
@@ -258,7 +258,7 @@ fn build_router(
         let node = Arc::new(RemoteNode::new(id, peers.clone()));
         PeerClient { invoke: node.clone(), probe: node }
     };
-    let parts = RouterParts {
+    let parts = RouterDependencies {
         me: consensus.identity().node,
         local: Some(LocalWorker { invoke: worker, load }),
         peers: Arc::new(remote),

@@ -82,9 +82,9 @@ impl Api {
     /// Completes when the caller no longer has the permission, or no longer a valid token.
     fn permission_lost(&self, streamed: StreamedOperation) -> impl Future<Output = ApiError> + Send + use<> {
         let caller = CALLER.try_with(Clone::clone);
-        let authenticator = Arc::clone(&self.parts.authenticator);
-        let clock = Arc::clone(&self.parts.clock);
-        let mut catalog = self.parts.store.watch();
+        let authenticator = Arc::clone(&self.deps.authenticator);
+        let clock = Arc::clone(&self.deps.clock);
+        let mut catalog = self.deps.store.watch();
         async move {
             let Ok(Caller::Client { credentials, .. }) = caller else {
                 return std::future::pending::<ApiError>().await;

@@ -40,7 +40,7 @@ impl Calls for GrpcService {
         let call = self.0.find_call(id, Duration::from_millis(wait_ms).min(MAX_WAIT)).await?;
         let has_answer = call.ended().is_some_and(|ended| ended.answer.is_some());
         let reply = if has_answer {
-            let (head, body) = self.0.parts.calls.respond(id, &call).await.into_parts();
+            let (head, body) = self.0.deps.calls.respond(id, &call).await.into_parts();
             let body = body.collect(self.0.config.max_call_body).await;
             let body = body.map_err(|error| ApiError::new(error.code, error.message))?;
             let node = head.headers.get(NODE).and_then(|node| node.to_str().ok()).unwrap_or_default().to_owned();

@@ -36,7 +36,7 @@ const SERVICES: [&str; 15] = [
 
 impl GrpcService {
     fn health(&self, name: &str) -> Option<ServingStatus> {
-        let serving = || match (self.0.parts.ready)() {
+        let serving = || match (self.0.deps.ready)() {
             Ok(()) => ServingStatus::Serving,
             Err(_) => ServingStatus::NotServing,
         };

@@ -24,7 +24,7 @@ impl Stores for GrpcService {
     async fn set(&self, request: Request<SetKeyRequest>) -> Result<Response<SetKeyReply>, Status> {
         let SetKeyRequest { namespace, store, key, value, ttl_ms, condition } = request.into_inner();
         let store = parse::store_name(&namespace, &store)?;
-        let expires_ms = (ttl_ms > 0).then(|| self.0.parts.state.clock.now_ms().saturating_add(ttl_ms));
+        let expires_ms = (ttl_ms > 0).then(|| self.0.deps.state.clock.now_ms().saturating_add(ttl_ms));
         let write = Write {
             key: parse::field("key", &key)?,
             condition: convert::condition(condition.as_ref()),

@@ -282,8 +282,8 @@ impl Api {
         }
 
         let command = Command::ApplyRelease(Box::new(plan.clone()));
-        let proposal = Proposal { request, at_ms: self.parts.clock.now_ms(), command };
-        problems.extend(self.parts.store.check_limits(&proposal).await.err().map(ApiError::from));
+        let proposal = Proposal { request, at_ms: self.deps.clock.now_ms(), command };
+        problems.extend(self.deps.store.check_limits(&proposal).await.err().map(ApiError::from));
         problems
     }
 
@@ -296,7 +296,7 @@ impl Api {
         let command = Command::ApplyRelease(Box::new(plan.clone()));
         before.allows(&command)?;
         let mut after = Catalog::clone(&before);
-        after.apply(&Proposal { request, at_ms: self.parts.clock.now_ms(), command }).accepted()?;
+        after.apply(&Proposal { request, at_ms: self.deps.clock.now_ms(), command }).accepted()?;
         Ok(ReleasePreview { before, after })
     }
 
@@ -319,7 +319,7 @@ impl Api {
             preview.before.check_unchanged(&change.seen, &command).map_err(|why| ApiError::from(why).outdated())?;
         }
         if !plan.content.bindings.triggers.is_empty() {
-            self.parts.calls.prepare_triggers().await?;
+            self.deps.calls.prepare_triggers().await?;
         }
         for name in preview.before.workflows.keys().filter(|name| !preview.after.workflows.contains_key(*name)) {
             self.remove_shadowed_workflow(name).await?;
@@ -401,7 +401,7 @@ impl Api {
 
     /// Deletes a definition that a workflow of a release shadows, which would otherwise come back after its removal.
     pub(super) async fn remove_shadowed_workflow(&self, name: &WorkflowName) -> Result<(), ApiError> {
-        match self.parts.workflows.remove(name).await {
+        match self.deps.workflows.remove(name).await {
             Err(error) if error.code != Code::NotFound => Err(error.into()),
             Ok(()) | Err(_) => Ok(()),
         }

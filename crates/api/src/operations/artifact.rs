@@ -63,14 +63,14 @@ impl Api {
 
     /// An artifact on this node. Without a permission check.
     pub async fn read_artifact(&self, digest: Digest) -> Result<(ArtifactRef, ByteStream), ApiError> {
-        self.parts.artifacts.read(digest).await.map_err(|error| match error {
+        self.deps.artifacts.read(digest).await.map_err(|error| match error {
             ArtifactError::Missing(_) => self.not_on_this_node(digest),
             other => other.into(),
         })
     }
 
     fn not_on_this_node(&self, digest: Digest) -> ApiError {
-        let why = format!("artifact {digest} is not on node {}; upload it to this node first", self.parts.node);
+        let why = format!("artifact {digest} is not on node {}; upload it to this node first", self.deps.node);
         ApiError::new(Code::NotFound, why)
     }
 
@@ -92,9 +92,9 @@ impl Api {
         for artifact in artifacts {
             // A deploy needs a copy on this node anyway. If no node has an intact one, the upload repairs that.
             let is_present = if used.contains(&artifact) {
-                self.parts.artifacts.open(artifact).await.is_ok()
+                self.deps.artifacts.open(artifact).await.is_ok()
             } else {
-                sees_all && self.parts.artifacts.local_size(artifact.digest).await == Some(artifact.size)
+                sees_all && self.deps.artifacts.local_size(artifact.digest).await == Some(artifact.size)
             };
             missing.extend((!is_present).then_some(artifact));
         }
@@ -161,7 +161,7 @@ impl Api {
         let is_too_large = Arc::new(AtomicBool::new(false));
         let bounded = bounded(bytes, limit, self.config.upload_idle, Arc::clone(&is_too_large));
         let bytes = Arc::new(Mutex::new(bounded.fuse()));
-        let artifact = match self.parts.artifacts.put(borrow_stream(&bytes), expected).await {
+        let artifact = match self.deps.artifacts.put(borrow_stream(&bytes), expected).await {
             Err(_) if is_too_large.load(Ordering::Relaxed) => return Err(too_large()),
             other => other?,
         };

@@ -67,18 +67,18 @@ impl Api {
             call.body = limit_idle(call.body, self.config.upload_idle);
         }
         call.body = verify_body(&call.headers, call.body)?;
-        let is_encrypted = self.parts.authority.is_some();
+        let is_encrypted = self.deps.authority.is_some();
         let request = build_request(&function.function, call, audit::client_address(), is_encrypted);
         let mut request = request.map_err(|error| ApiError::new(error.code, error.message()))?;
         request.headers_mut().extend(reserved);
         let options = CallOptions { caller: Some(idempotency_scope()), ..options };
-        Ok(self.parts.calls.accept(NewCall { id, function, request, event, options }).await?)
+        Ok(self.deps.calls.accept(NewCall { id, function, request, event, options }).await?)
     }
 
     /// A call by its id, after waiting for its end for up to `wait`.
     pub async fn find_call(&self, id: InvocationId, wait: Duration) -> Result<StoredCall, ApiError> {
         self.allow_somewhere(Operation::AccessCall)?;
-        let Some(call) = self.parts.calls.find(id).await? else {
+        let Some(call) = self.deps.calls.find(id).await? else {
             return self.find_run_result(id, wait).await?.ok_or_else(|| unknown_call(id));
         };
         // Others do not learn whether the call exists.
@@ -88,15 +88,15 @@ impl Api {
         if wait.is_zero() || call.ended().is_some() {
             return Ok(call);
         }
-        self.parts.calls.wait_for_end(id, wait).await?.ok_or_else(|| unknown_call(id))
+        self.deps.calls.wait_for_end(id, wait).await?.ok_or_else(|| unknown_call(id))
     }
 
     /// The request of a call that waits or runs, or of a dead letter, with its body.
     pub(crate) async fn find_call_request(&self, id: InvocationId) -> Result<(StoredRequest, Body), ApiError> {
         self.find_call(id, Duration::ZERO).await?;
         let why = || format!("the request of {id} is not kept: only unfinished calls and dead letters have theirs");
-        let request = self.parts.calls.find_request(id).await?.ok_or_else(|| ApiError::new(Code::NotFound, why()))?;
-        let body = self.parts.calls.read_body(&request.body).await?;
+        let request = self.deps.calls.find_request(id).await?.ok_or_else(|| ApiError::new(Code::NotFound, why()))?;
+        let body = self.deps.calls.read_body(&request.body).await?;
         Ok((request, body))
     }
 
@@ -118,7 +118,7 @@ impl Api {
     pub async fn cancel_call(self: &Arc<Self>, id: InvocationId) -> Result<StoredCall, ApiError> {
         audit::about(AuditedChange::new("call cancel", id, None));
         self.find_call(id, Duration::ZERO).await?;
-        let calls = Arc::clone(&self.parts.calls);
+        let calls = Arc::clone(&self.deps.calls);
         let cancel = async move {
             let call = calls.cancel(id).await?.ok_or_else(|| unknown_call(id))?;
             if call.ended().is_some_and(|ended| ended.end != CallEnd::Cancelled) {
@@ -139,7 +139,7 @@ impl Api {
     ) -> Result<CallPage, ApiError> {
         self.allow_list(namespace, Operation::ListCalls)?;
         let limit = if limit == 0 { MAX_PAGE } else { limit.min(MAX_PAGE) };
-        let (calls, has_more) = self.parts.calls.list(after, limit).await?;
+        let (calls, has_more) = self.deps.calls.list(after, limit).await?;
         let next = calls.last().map(|(id, _)| id.to_string()).filter(|_| has_more);
         let calls = calls.into_iter().map(|(id, call)| (id, StoredCall::Live(Box::new(call)))).collect();
         Ok(CallPage { calls: self.readable(calls, namespace), next })
@@ -148,7 +148,7 @@ impl Api {
     /// Dead letters, in the same way.
     pub(crate) async fn dead_letters(&self, filter: &LetterFilter) -> Result<CallPage, ApiError> {
         self.allow_list(filter.namespace.as_ref(), Operation::ListCalls)?;
-        let page = self.parts.calls.dead_letters(filter).await?;
+        let page = self.deps.calls.dead_letters(filter).await?;
         let letters = page.letters.into_iter().map(|(id, letter)| (id, StoredCall::Ended(Box::new(letter)))).collect();
         Ok(CallPage { calls: self.readable(letters, filter.namespace.as_ref()), next: page.next })
     }
@@ -161,7 +161,7 @@ impl Api {
     ) -> Result<LetterChange, ApiError> {
         let filter = self.find_owner(filter).await?;
         self.allow_letter_change("dead letters redrive", &filter)?;
-        let calls = Arc::clone(&self.parts.calls);
+        let calls = Arc::clone(&self.deps.calls);
         self.owned(async move { Ok(calls.redrive(&filter, per_second, MAX_CHANGED_LETTERS).await?) }).await
     }
 
@@ -169,7 +169,7 @@ impl Api {
     pub(crate) async fn purge(self: &Arc<Self>, filter: LetterFilter) -> Result<LetterChange, ApiError> {
         let filter = self.find_owner(filter).await?;
         self.allow_letter_change("dead letters purge", &filter)?;
-        let calls = Arc::clone(&self.parts.calls);
+        let calls = Arc::clone(&self.deps.calls);
         self.owned(async move { Ok(calls.purge(&filter, MAX_CHANGED_LETTERS).await?) }).await
     }
 
@@ -184,7 +184,7 @@ impl Api {
         audit::about(AuditedChange::new(change, format_args!("{namespace}/{name}"), None));
         self.allow(Some(namespace), Operation::ChangeQueue)?;
         self.find(&function, false).await?;
-        let calls = Arc::clone(&self.parts.calls);
+        let calls = Arc::clone(&self.deps.calls);
         self.set_while_awaited(async move { Ok(calls.set_paused(&function, is_paused).await?) }).await
     }
 
@@ -192,14 +192,14 @@ impl Api {
     pub(crate) async fn are_calls_paused(&self, function: &FunctionName) -> Result<bool, ApiError> {
         self.allow(Some(&function.namespace), Operation::ListCalls)?;
         self.find(function, false).await?;
-        Ok(self.parts.calls.is_paused(function).await?)
+        Ok(self.deps.calls.is_paused(function).await?)
     }
 
     /// The calls of a function that wait or run, in all and per key, and how long they will take.
     pub(crate) async fn backlog(&self, function: &FunctionName) -> Result<(Backlog, Option<DrainEstimate>), ApiError> {
         self.allow(Some(&function.namespace), Operation::ListCalls)?;
         self.find(function, false).await?;
-        let backlog = self.parts.calls.backlog(function).await?;
+        let backlog = self.deps.calls.backlog(function).await?;
         let drain = if backlog.calls > 0 { self.drain_estimate(function).await } else { None };
         Ok((backlog, drain))
     }
@@ -207,7 +207,7 @@ impl Api {
     /// The keys with which receivers check the callbacks of a namespace.
     pub(crate) fn callback_keys(&self, namespace: &Label) -> Result<Vec<String>, ApiError> {
         self.allow(Some(namespace), Operation::ReadCallbackKeys)?;
-        Ok(self.parts.calls.verification_keys(namespace))
+        Ok(self.deps.calls.verification_keys(namespace))
     }
 
     fn readable(
@@ -226,7 +226,7 @@ impl Api {
     async fn find_owner(&self, filter: LetterFilter) -> Result<LetterFilter, ApiError> {
         self.allow_somewhere(Operation::ChangeQueue)?;
         let Some(id) = filter.id.filter(|_| filter.namespace.is_none()) else { return Ok(filter) };
-        let call = self.parts.calls.find(id).await?.ok_or_else(|| unknown_call(id))?;
+        let call = self.deps.calls.find(id).await?.ok_or_else(|| unknown_call(id))?;
         let FunctionName { namespace, name } = call.record().function.clone();
         Ok(LetterFilter { namespace: Some(namespace), function: Some(name), ..filter })
     }

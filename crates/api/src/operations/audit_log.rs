@@ -16,7 +16,7 @@ impl Api {
         self.allow(None, Operation::ReadAuditLog)?;
         let permit = acquire_permit(&self.log_readers, "log readers")?;
         let tail = if query.tail == 0 { DEFAULT_TAIL } else { query.tail.min(self.config.max_log_tail) };
-        let lines = self.parts.control.audit(AuditQuery { tail, ..query }).await;
+        let lines = self.deps.control.audit(AuditQuery { tail, ..query }).await;
         let lines = lines.map(move |line| {
             let _held = &permit;
             line

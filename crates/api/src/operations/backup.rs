@@ -16,7 +16,7 @@ impl Api {
     /// A backup, whose first byte is sent after its line in the audit log.
     pub(crate) async fn backup(&self, options: BackupOptions) -> Result<BackupStream, ApiError> {
         self.allow(None, Operation::BackUp)?;
-        let chunks = Arc::clone(&self.parts.state_backup).start(options).await?;
+        let chunks = Arc::clone(&self.deps.state_backup).start(options).await?;
         self.record_before().await?;
         Ok(chunks)
     }
@@ -24,14 +24,14 @@ impl Api {
     /// Counts the calls, runs and triggers from a backup that wait for their release.
     pub(crate) async fn count_held(&self) -> Result<HeldWork, ApiError> {
         self.allow(None, Operation::CountHeld)?;
-        Ok(self.parts.workflows.count_held(MAX_HELD).await?)
+        Ok(self.deps.workflows.count_held(MAX_HELD).await?)
     }
 
     /// Lets the calls, runs and triggers from a backup start.
     pub(crate) async fn release_held(self: &Arc<Self>) -> Result<HeldWork, ApiError> {
         audit::about(AuditedChange::new("calls release", "*/*", None));
         self.allow(None, Operation::ReleaseHeld)?;
-        let workflows = Arc::clone(&self.parts.workflows);
+        let workflows = Arc::clone(&self.deps.workflows);
         self.owned(async move { Ok(workflows.release_held(MAX_HELD).await?) }).await
     }
 }

@@ -21,7 +21,7 @@ impl Api {
         if check_names(&*self.catalog(false).await?, &namespace, &selection).is_err() {
             check_names(&*self.catalog(true).await?, &namespace, &selection)?;
         }
-        let purges = Arc::clone(&self.parts.purges);
+        let purges = Arc::clone(&self.deps.purges);
         let purge = async move {
             purges.purge(&namespace, selection).await.map_err(|error| ApiError::bad_request(error.to_string()))
         };

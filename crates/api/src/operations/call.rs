@@ -83,7 +83,7 @@ impl Api {
         let FunctionRef { function, qualifier } = target;
         self.allow(Some(&function.namespace), Operation::CallFunction)
             .map_err(|error| InvokeError::refused(error.code, error.message))?;
-        let catalog = self.parts.store.watch().borrow().clone();
+        let catalog = self.deps.store.watch().borrow().clone();
         let known = catalog.functions.get(function);
         if let Some(refusal) = known.and_then(|known| known.paused()) {
             return Err(InvokeError::refused(refusal.code, refusal.why));
@@ -118,7 +118,7 @@ impl Api {
         target.fallback.earlier_version = resolved.is_newest;
         let mut deadline = Deadline::after(version.spec.limits.timeout);
         let event = call.event.take();
-        let is_encrypted = self.parts.authority.is_some();
+        let is_encrypted = self.deps.authority.is_some();
         let mut request = build_request(&target.function, call, audit::client_address(), is_encrypted)?;
         if let Some(origin) = origin {
             deadline = deadline.min(origin.deadline.unwrap_or(deadline));
@@ -130,7 +130,7 @@ impl Api {
         }
         let call = Invocation { id, target, deadline, attempt: 1, sharing: None, event, request };
         let sent_at = Instant::now();
-        let outcome = self.parts.invoke.invoke(call).await;
+        let outcome = self.deps.invoke.invoke(call).await;
         let limit = version.spec.limits.timeout;
         let reply = outcome.map_err(|error| error.with_time_limit(limit, "`onrush deploy --timeout`"))?;
         let answered_us = to_micros_u32(sent_at.elapsed());

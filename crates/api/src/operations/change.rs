@@ -134,7 +134,7 @@ impl Api {
         if known.requests.contains_key(&change.id) {
             return Ok(known);
         }
-        Ok(self.parts.store.fresh(self.config.commit_timeout).await?)
+        Ok(self.deps.store.fresh(self.config.commit_timeout).await?)
     }
 
     /// Commits a command, and waits until the live nodes have it.
@@ -190,14 +190,14 @@ impl Api {
             return Err(ApiError::new(Code::Conflict, "the client has disconnected, so the change was not committed"));
         }
 
-        let is_time_confirmed = self.parts.clock.is_confirmed();
-        let mut proposal = Proposal { request: change.id, at_ms: self.parts.clock.now_ms(), command };
+        let is_time_confirmed = self.deps.clock.is_confirmed();
+        let mut proposal = Proposal { request: change.id, at_ms: self.deps.clock.now_ms(), command };
         if !is_time_confirmed {
             spare_other_tokens(&mut proposal, &catalog);
         }
         let command = proposal.command.clone();
         proposal.command = change.wrap(&catalog, proposal.command);
-        let committed = self.parts.store.commit(proposal, self.config.commit_timeout).await?;
+        let committed = self.deps.store.commit(proposal, self.config.commit_timeout).await?;
         let is_current = |catalog: &Catalog| catalog.check_unchanged(&change.seen, &command).is_ok();
         change.accept(committed).map_err(|error| self.mark_outdated(error, is_current))
     }
@@ -205,7 +205,7 @@ impl Api {
     /// Waits briefly until all live nodes have a revision, so that a client's next request sees it through any of them.
     /// Returns those that lack it.
     pub(super) async fn await_spread(&self, revision: Revision) -> Vec<NodeId> {
-        self.parts.control.laggards(revision, self.config.spread_timeout).await
+        self.deps.control.laggards(revision, self.config.spread_timeout).await
     }
 }
 

@@ -15,7 +15,7 @@ impl Api {
         event: Event,
     ) -> Result<EventId, ApiError> {
         let permit = acquire_permit(&self.publications, "publications")?;
-        let channels = Arc::clone(&self.parts.channels);
+        let channels = Arc::clone(&self.deps.channels);
         self.run_owned(permit, async move { Ok(channels.publish(&channel, event).await?) }).await
     }
 }

@@ -28,7 +28,7 @@ impl Api {
     /// The state of the cluster as this node sees it.
     pub fn status(&self) -> Result<ClusterStatus, ApiError> {
         self.allow(None, Operation::ReadCluster)?;
-        Ok(self.parts.control.status())
+        Ok(self.deps.control.status())
     }
 
     /// The state of the cluster as far as it is known without asking other nodes.
@@ -40,9 +40,9 @@ impl Api {
     pub(crate) async fn status_with_health(&self) -> Result<ClusterReport, ApiError> {
         let report = self.brief_status()?;
         let access = self.read_access();
-        let mut health = self.parts.control.health(HealthAge::Recent).await;
+        let mut health = self.deps.control.health(HealthAge::Recent).await;
 
-        let catalog = self.parts.store.watch().borrow().clone();
+        let catalog = self.deps.store.watch().borrow().clone();
         let visible = health.avoided_workers.iter().filter(|avoided| access.includes(&avoided.function.namespace));
         health.warnings.extend(describe_avoided(visible, |node| Some(catalog.nodes.get(&node)?.name.to_string())));
         Ok(ClusterReport { health: Some(health), ..report })
@@ -63,7 +63,7 @@ impl Api {
             return Ok(first.revision);
         }
 
-        let ClusterStatus { level, level_held, next_level, behind, revision, .. } = self.parts.control.status();
+        let ClusterStatus { level, level_held, next_level, behind, revision, .. } = self.deps.control.status();
         if !hold && !behind.is_empty() {
             let names: Vec<_> = behind.iter().map(ToString::to_string).collect();
             let why = format!(
@@ -87,7 +87,7 @@ impl Api {
         let catalog = self.catalog(false).await?;
         let node = find_node(&catalog, node)?.id;
         let api = Arc::clone(self);
-        self.owned(async move { Ok(api.parts.control.set_draining(node, draining).await?) }).await?;
+        self.owned(async move { Ok(api.deps.control.set_draining(node, draining).await?) }).await?;
         Ok(catalog.revision)
     }
 
@@ -108,7 +108,7 @@ impl Api {
         audit::about(AuditedChange::new("rotate keys", "cluster", None));
         self.allow(None, Operation::ChangeCluster)?;
         let api = Arc::clone(self);
-        self.owned(async move { Ok(api.parts.control.rotate_keys().await?) }).await
+        self.owned(async move { Ok(api.deps.control.rotate_keys().await?) }).await
     }
 
     /// The names of nodes. Nodes that were removed are represented by their ids.

@@ -25,7 +25,7 @@ impl Api {
     async fn allow_code(&self, specs: &[&FunctionSpec]) -> Result<(), ApiError> {
         let digests = specs.iter().flat_map(|spec| spec.artifacts()).map(|artifact| artifact.digest);
         let Some(digest) = self.find_foreign(digests.collect()).await?.into_iter().min() else { return Ok(()) };
-        let node = &self.parts.node;
+        let node = &self.deps.node;
         let why = format!("artifact {digest} was not uploaded to node {node} with this token; upload it there first");
         Err(ApiError::new(Code::NotFound, why))
     }

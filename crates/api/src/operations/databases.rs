@@ -65,7 +65,7 @@ impl Api {
     ) -> Result<Bytes, ApiError> {
         let database = find_database(&*self.catalog(false).await?, name)?;
         let permit = acquire_permit(&self.queries, "queries")?;
-        let databases = Arc::clone(&self.parts.databases);
+        let databases = Arc::clone(&self.deps.databases);
         self.run_while_awaited(permit, async move {
             let outcome = databases.execute(&database, Caller::Operator, request, Deadline::after(QUERY_TIMEOUT)).await;
             outcome.map_err(|error| error.describe().into())
@@ -120,7 +120,7 @@ impl Api {
     /// Warns of a database without migrations that does not respond. The release does not depend on it.
     pub(super) async fn probe_database(&self, database: &Database, progress: &Progress) {
         let request = SqlRequest::single(Statement::plain("select"));
-        let probe = self.parts.databases.execute(database, Caller::Operator, request, Deadline::after(PROBE_TIMEOUT));
+        let probe = self.deps.databases.execute(database, Caller::Operator, request, Deadline::after(PROBE_TIMEOUT));
         if let Err(error) = Box::pin(probe).await {
             progress.report(WARNING_STEP, database.name_in(&error.describe()).why);
         }
@@ -129,12 +129,12 @@ impl Api {
     pub(super) fn migrator<'a>(&'a self, catalog: &Catalog, database: &'a Database) -> Migrator<'a> {
         let released =
             catalog.databases.iter().map(|(name, spec)| Database { name: name.clone(), spec: (**spec).clone() });
-        Migrator { databases: &self.parts.databases, database, released: released.collect() }
+        Migrator { databases: &self.deps.databases, database, released: released.collect() }
     }
 
     async fn view_database(&self, catalog: &Catalog, database: &Database) -> DatabaseView {
         let functions = catalog.users_of_database(&database.name).into_iter().map(ToString::to_string).collect();
-        let pools = Box::pin(self.parts.databases.status(database)).await;
+        let pools = Box::pin(self.deps.databases.status(database)).await;
         DatabaseView::new(database, functions, pools.into_iter().map(|(_, pool)| pool))
     }
 }

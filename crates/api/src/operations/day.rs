@@ -13,7 +13,7 @@ impl Api {
     pub(crate) async fn day(&self) -> Result<DayView, ApiError> {
         let nodes = self.status()?.nodes;
         let _permit = acquire_permit(&self.stats_readers, "readers of numbers")?;
-        let days = self.parts.reports.collect_days().await;
+        let days = self.deps.reports.collect_days().await;
         let mut sum = DayHistory::default();
         days.values().for_each(|day| sum.merge(day));
 

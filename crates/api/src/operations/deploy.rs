@@ -185,7 +185,7 @@ impl Api {
     pub(super) fn warn_if_unconfined(&self, spec: &FunctionSpec, progress: &Progress) {
         let is_unconfined = self.config.lacks_isolation && spec.process.image.is_none() && !spec.process.container;
         if is_unconfined && spec.runtime == RuntimeKind::Process && !spec.egress.is_empty() {
-            let node = &self.parts.node;
+            let node = &self.deps.node;
             let why =
                 format!("{node} runs with --process-isolation none and does not restrict programs to their egress");
             progress.report(WARNING_STEP, why);
@@ -200,7 +200,7 @@ impl Api {
             return Ok(Vec::new());
         }
         let name = VersionName { function: function.clone(), number: *number, revision: *revision };
-        let missing = self.parts.control.await_ready(&name, Readiness::Startable, self.config.ready_timeout).await;
+        let missing = self.deps.control.await_ready(&name, Readiness::Startable, self.config.ready_timeout).await;
         let ids: Vec<_> = missing.iter().map(|missing| missing.node).collect();
         let names = self.node_names(&ids).await?;
         Ok(names.into_iter().zip(missing).map(|(node, missing)| NotReady { node, why: missing.why }).collect())
@@ -209,8 +209,8 @@ impl Api {
     /// Refuses what the commit would refuse, according to the catalog from the fresh read.
     fn preview_commit(&self, deploy: &DeployRequest) -> Result<(), ApiError> {
         let proposal =
-            Proposal { request: deploy.request, at_ms: self.parts.clock.now_ms(), command: deploy.to_command() };
-        let catalog = self.parts.store.watch().borrow().clone();
+            Proposal { request: deploy.request, at_ms: self.deps.clock.now_ms(), command: deploy.to_command() };
+        let catalog = self.deps.store.watch().borrow().clone();
         super::routes::check_idempotence(&catalog, &deploy.name, deploy.spec.idempotent)?;
         catalog.preview(&proposal).accepted()?;
         Ok(())
@@ -218,13 +218,13 @@ impl Api {
 
     /// Whether functions run on this node.
     pub(super) fn is_worker(&self) -> bool {
-        let status = self.parts.control.status();
+        let status = self.deps.control.status();
         status.nodes.iter().any(|node| node.id == status.answered_by && node.roles.worker)
     }
 
     pub(super) fn runtime(&self, kind: RuntimeKind) -> Result<&Arc<dyn Runtime>, ApiError> {
-        self.parts.runtimes.iter().find(|runtime| runtime.kind() == kind).ok_or_else(|| {
-            let node = &self.parts.node;
+        self.deps.runtimes.iter().find(|runtime| runtime.kind() == kind).ok_or_else(|| {
+            let node = &self.deps.node;
             let why = format!("node {node} runs no {} functions; deploy through another node", kind.name());
             ApiError::new(Code::Unavailable, why)
         })
@@ -236,7 +236,7 @@ impl Api {
             return Ok(());
         }
         let setting = if spec.engine.is_snapshot() { "runtime: \"process\"" } else { "engine: \"v8\"" };
-        let nodes = self.parts.control.status().nodes;
+        let nodes = self.deps.control.status().nodes;
         let mut lacking = BTreeMap::<IsolationLayer, Vec<&str>>::new();
         for node in nodes.iter().filter(|node| node.alive && node.roles.worker) {
             for layer in &node.lacks {
@@ -252,14 +252,14 @@ impl Api {
         });
         let each: Vec<_> = each.collect();
         // The level `available` needs namespaces too.
-        let levels = if lacking.contains_key(&IsolationLayer::Namespaces) {
+        let choices = if lacking.contains_key(&IsolationLayer::Namespaces) {
             "--process-isolation none. Docker forbids namespaces by default; with Onrush's docker-compose.yml, run \
              `ONRUSH_ISOLATION=none docker-compose up -d`"
         } else {
             "--process-isolation available, which does without what is missing, or --process-isolation none"
         };
         Err(ApiError::bad_request(format!(
-            "{setting} needs isolation; {}. If the code is your own, start every node with {levels}",
+            "{setting} needs isolation; {}. If the code is your own, start every node with {choices}",
             each.join("; ")
         )))
     }
@@ -267,10 +267,10 @@ impl Api {
     pub(super) async fn fill_in_size(&self, spec: &mut FunctionSpec) -> Result<(), ApiError> {
         if spec.artifact.size == 0 {
             let digest = spec.artifact.digest;
-            spec.artifact.size = self.parts.artifacts.local_size(digest).await.ok_or_else(|| {
+            spec.artifact.size = self.deps.artifacts.local_size(digest).await.ok_or_else(|| {
                 let why = format!(
                     "artifact {digest} is not on node {}; say its size, or upload it here first",
-                    self.parts.node
+                    self.deps.node
                 );
                 ApiError::new(Code::NotFound, why)
             })?;

@@ -33,8 +33,8 @@ impl Api {
 
     /// The state of the certificates from ACME for the hosts of the routes that the caller may read.
     pub(super) fn certificates(&self) -> Vec<CertificateStatus> {
-        let catalog = self.parts.store.watch().borrow().clone();
-        let mut certificates = read_certificates(&catalog, &self.parts.vault, &self.config.acme, self.now_ms());
+        let catalog = self.deps.store.watch().borrow().clone();
+        let mut certificates = read_certificates(&catalog, &self.deps.vault, &self.config.acme, self.now_ms());
         certificates.retain(|certificate| {
             let mut routes =
                 catalog.routes.values().filter(|route| route.spec.host.as_ref() == Some(&certificate.host));

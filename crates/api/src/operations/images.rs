@@ -48,7 +48,7 @@ impl Api {
     async fn store_parts(&self, source: SourceImage, foreign: &HashSet<Digest>) -> Result<ImageRef, ApiError> {
         let stored = async {
             for artifact in source.image.artifacts().collect::<Vec<_>>() {
-                let is_present = self.parts.artifacts.local_size(artifact.digest).await == Some(artifact.size);
+                let is_present = self.deps.artifacts.local_size(artifact.digest).await == Some(artifact.size);
                 if is_present && !foreign.contains(&artifact.digest) {
                     continue;
                 }
@@ -92,7 +92,7 @@ impl Api {
             None => Err(ApiError::bad_request(format!(
                 "runtime: {wanted} has no base image, and node {} has no interpreter for it. Name an image in \
                  [tune.api] base-images, or install the interpreter on all nodes",
-                self.parts.node
+                self.deps.node
             ))),
         }
     }

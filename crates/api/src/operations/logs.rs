@@ -33,7 +33,7 @@ impl Api {
         let predecessor = catalog.retired.get(function).filter(|_| catalog.functions.contains_key(function));
         let former_versions = VersionNumber(1)..=predecessor.map(|retired| retired.version).unwrap_or_default();
         query.tail = query.tail.min(self.config.max_log_tail);
-        let lines = self.parts.control.logs(query).await?;
+        let lines = self.deps.control.logs(query).await?;
         let lines = lines.filter(move |line| {
             let _held = &permit;
             std::future::ready(!line.as_ref().is_ok_and(|line| former_versions.contains(&line.version)))
@@ -49,6 +49,6 @@ impl Api {
         tail: u32,
     ) -> Result<LogLineStream, ApiError> {
         let query = LogQuery { invocation: Some(invocation), ..LogQuery::newest(function, tail) };
-        Ok(self.parts.control.logs(query).await?)
+        Ok(self.deps.control.logs(query).await?)
     }
 }

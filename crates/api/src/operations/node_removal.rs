@@ -24,7 +24,7 @@ impl Api {
     }
 
     async fn node_health(&self, node: NodeId) -> Option<NodeHealth> {
-        self.parts.control.health(HealthAge::Fresh).await.nodes.remove(&node)
+        self.deps.control.health(HealthAge::Fresh).await.nodes.remove(&node)
     }
 
     /// Removes a node from the cluster. Without `force`, waits until it has handed everything over, or refuses.
@@ -50,7 +50,7 @@ impl Api {
         let revision = self.decide(change, Command::RemoveNode { node: node.id }).await?.revision;
 
         // A removed node stops, and so cannot watch its own removal.
-        if !force && node.id != self.parts.control.status().answered_by {
+        if !force && node.id != self.deps.control.status().answered_by {
             // The next command would wait for the same, so a delay is not an error.
             let _has_no_vote = timeout(self.config.commit_timeout, self.wait_until_not_voter(node.id)).await.is_ok();
         }
@@ -67,7 +67,7 @@ impl Api {
             let mut health = self.node_health(*id).await.unwrap_or_default();
             if health.is_responding && !health.is_draining {
                 // Before the deciding check, so that concurrent removals see each other.
-                has_drained |= self.parts.control.set_draining(*id, true).await.is_ok();
+                has_drained |= self.deps.control.set_draining(*id, true).await.is_ok();
                 health = self.node_health(*id).await.unwrap_or_default();
             }
             if health.has_handed_over() {
@@ -82,7 +82,7 @@ impl Api {
             if stall.has_stalled(is_handing_over) {
                 if has_drained {
                     // The node's log shows whether it accepts calls again.
-                    let _undrained = self.parts.control.set_draining(*id, false).await.is_ok();
+                    let _undrained = self.deps.control.set_draining(*id, false).await.is_ok();
                 }
                 return Err(refuse_removal(node, &health));
             }
@@ -91,7 +91,7 @@ impl Api {
     }
 
     async fn wait_until_not_voter(&self, node: NodeId) {
-        while self.parts.control.health(HealthAge::Recent).await.groups.iter().any(|group| group.voters.contains(&node))
+        while self.deps.control.health(HealthAge::Recent).await.groups.iter().any(|group| group.voters.contains(&node))
         {
             sleep(CHECK_INTERVAL).await;
         }

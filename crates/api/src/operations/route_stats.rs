@@ -24,7 +24,7 @@ impl Api {
     ) -> Result<RouteStatsView, ApiError> {
         let nodes = self.status()?.nodes;
         let _permit = acquire_permit(&self.stats_readers, "readers of statistics")?;
-        let catalog = self.parts.store.watch().borrow().clone();
+        let catalog = self.deps.store.watch().borrow().clone();
         let mut namespaces: BTreeSet<_> = match namespace {
             Some(namespace) => [namespace].into(),
             None => catalog.routes.keys().map(|route| route.namespace.clone()).collect(),
@@ -32,7 +32,7 @@ impl Api {
         namespaces.retain(|namespace| self.may(Some(namespace), Operation::ReadRoutes));
 
         let query = RouteQuery { resolution, now_ms: self.now_ms(), namespaces, name };
-        let reports = self.parts.reports.collect_routes(&query).await;
+        let reports = self.deps.reports.collect_routes(&query).await;
         let missing = nodes.iter().filter(|node| !reports.contains_key(&node.id));
         let missing_nodes = missing.map(|node| node.name.to_string()).collect();
         let mut sum = RouteReport::default();

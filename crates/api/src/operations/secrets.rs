@@ -41,7 +41,7 @@ impl Api {
         let change = self.identify_secret_request(request, &name, &value);
         // Read fresh, because the catalog only accepts values that are encrypted with the current key.
         let key = self.catalog(true).await?.keys.current;
-        let value = self.parts.vault.seal(&name, &value, key);
+        let value = self.deps.vault.seal(&name, &value, key);
         let value = value.map_err(|error| ApiError::new(error.code(), error.to_string()))?;
         let committed = self.commit_allowed(change, Command::SetSecret { name, value }).await;
         let is_current = |catalog: &Catalog| catalog.keys.current == key;
@@ -55,7 +55,7 @@ impl Api {
     fn identify_secret_request(&self, request: RequestId, name: &SecretName, value: &SecretValue) -> Change {
         let caller = caller_identity().unwrap_or_default();
         let sent = fingerprint(&[name.to_string().as_bytes(), value.expose().as_bytes(), caller.as_bytes()]);
-        let keyed = self.parts.vault.derive_keys("request fingerprints", &sent.to_string());
+        let keyed = self.deps.vault.derive_keys("request fingerprints", &sent.to_string());
         let mut change = Change::new(request, &[]);
         change.fingerprints = keyed.iter().map(onrush_trust::Secret::hash).collect();
         change

@@ -61,8 +61,8 @@ impl Api {
 
     /// Updates the gauge for autoscalers before a scrape. Only control nodes have it, since it asks all nodes.
     pub(crate) async fn refresh_wanted_workers(&self) {
-        let catalog = self.parts.store.watch().borrow().clone();
-        if catalog.node_named(&self.parts.node).is_some_and(|node| node.roles.control) {
+        let catalog = self.deps.store.watch().borrow().clone();
+        if catalog.node_named(&self.deps.node).is_some_and(|node| node.roles.control) {
             let now = Instant::now();
             let reports = self.reports.get(now.checked_sub(SCRAPED_FOR).unwrap_or(now)).await;
             let source = &self.reports.source;
@@ -107,7 +107,7 @@ impl Api {
 
     /// The failures of the newest versions of the selected functions, on workers.
     fn start_failures(&self, reports: &Reports, is_selected: impl Fn(&FunctionName) -> bool) -> Vec<StartFailureView> {
-        let catalog = self.parts.store.watch().borrow().clone();
+        let catalog = self.deps.store.watch().borrow().clone();
         let all =
             reports.iter().flat_map(|(id, report)| report.start_failures.iter().map(move |failure| (id, failure)));
         let is_worker = |id: &NodeId| catalog.nodes.get(id).is_none_or(|node| node.roles.worker);
@@ -138,7 +138,7 @@ impl StatsReader {
     /// Numbers that were collected at `oldest` or later.
     async fn read(&self, oldest: Instant) -> StatsView {
         let reports = self.api.reports.get(oldest).await;
-        let status = self.api.parts.control.status();
+        let status = self.api.deps.control.status();
         let nodes: Vec<_> = status.nodes.into_iter().map(|node| node_stats(node, &reports)).collect();
         let missing = nodes.iter().filter(|node| !reports.contains_key(&NodeId(node.id)));
         let missing_nodes = missing.map(|node| node.name.clone()).collect();
@@ -178,7 +178,7 @@ impl StatsReader {
         let listed = if self.selected.is_empty() {
             busiest_functions(functions)
         } else {
-            let catalog = self.api.parts.store.watch().borrow().clone();
+            let catalog = self.api.deps.store.watch().borrow().clone();
             let exists =
                 |name: &&FunctionName| catalog.functions.contains_key(*name) && self.access.includes(&name.namespace);
             let selected = self.selected.iter().filter(exists);

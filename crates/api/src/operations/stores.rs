@@ -61,7 +61,7 @@ impl Api {
         request: Request<Body>,
     ) -> Result<Response<Body>, ApiError> {
         let namespace = parse::namespace(DEFAULT_NAMESPACE)?;
-        let access = StateAccess { state: self.parts.state.clone(), namespace, scope: StoreScope::All };
+        let access = StateAccess { state: self.deps.state.clone(), namespace, scope: StoreScope::All };
         let store = access.store(&target.store)?;
         let Some(change) = target.change(request.method()) else {
             self.allow(Some(&store.namespace), Operation::ReadStores)?;
@@ -93,7 +93,7 @@ impl Api {
         consistency: Consistency,
     ) -> Result<Entry, ApiError> {
         self.allow(Some(&store.namespace), Operation::ReadStores)?;
-        let found = self.parts.state.keys.get(store, std::slice::from_ref(key), consistency).await?;
+        let found = self.deps.state.keys.get(store, std::slice::from_ref(key), consistency).await?;
         found.into_iter().next().flatten().ok_or_else(|| {
             let why = format!("store {store} has no key {key:?}; `onrush kv list` shows those there are");
             ApiError::new(Code::NotFound, why)
@@ -108,7 +108,7 @@ impl Api {
         consistency: Consistency,
     ) -> Result<KeyPage, ApiError> {
         self.allow(Some(&store.namespace), Operation::ReadStores)?;
-        Ok(self.parts.state.keys.list(store, range, consistency).await?)
+        Ok(self.deps.state.keys.list(store, range, consistency).await?)
     }
 
     /// Changes a key.
@@ -120,7 +120,7 @@ impl Api {
             Change::Check { .. } => "key atomic",
         };
         self.allow_write(change, &store, write.key.as_str())?;
-        let keys = Arc::clone(&self.parts.state.keys);
+        let keys = Arc::clone(&self.deps.state.keys);
         let permit = acquire_permit(&self.store_writes, "writes to stores")?;
         self.run_while_awaited(permit, async move { Ok(keys.write(&store, vec![write]).await?) }).await
     }
@@ -128,7 +128,7 @@ impl Api {
     /// Key-value stores of one namespace, or of all that the caller may read, by name.
     pub(crate) async fn stores(&self, namespace: Option<&Label>) -> Result<Vec<StoreUsage>, ApiError> {
         self.allow_list(namespace, Operation::ReadStores)?;
-        let mut stores = self.parts.state.keys.stores(namespace).await?;
+        let mut stores = self.deps.state.keys.stores(namespace).await?;
         stores.retain(|store| self.may(Some(&store.name.namespace), Operation::ReadStores));
         stores.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(stores)

@@ -37,7 +37,7 @@ impl Api {
     /// Creates a token. Returns its text, and when it expires in milliseconds since the epoch.
     pub(crate) async fn create_token(self: &Arc<Self>, request: TokenRequest) -> Result<(String, u64), ApiError> {
         let TokenRequest { name, grant, life, rate, request } = request;
-        let authority = self.parts.authority.ok_or_else(|| {
+        let authority = self.deps.authority.ok_or_else(|| {
             ApiError::new(Code::BadRequest, "this cluster runs with --insecure and does not use tokens")
         })?;
         let (kind, default_life) = match grant {
@@ -75,7 +75,7 @@ impl Api {
     /// Waits a moment if the time has gone back and the catalog has not recorded that yet. A token from before the end
     /// of the era may count as expired.
     async fn wait_for_new_era(&self) {
-        let clock = &self.parts.clock;
+        let clock = &self.deps.clock;
         let deadline = Instant::now() + ERA_TIMEOUT;
         while clock.latest_ms() > clock.now_ms().saturating_add(CLOCK_TOLERANCE_MS) && Instant::now() < deadline {
             sleep(ERA_POLL_INTERVAL).await;
@@ -92,7 +92,7 @@ impl Api {
     pub(crate) async fn revoke_token(self: &Arc<Self>, name: Label, request: RequestId) -> Result<Revision, ApiError> {
         self.allow(None, Operation::ManageTokens)?;
         let catalog = self.catalog(false).await?;
-        let now = self.parts.clock.latest_ms();
+        let now = self.deps.clock.latest_ms();
         let is_administrator =
             |token: &&Arc<TokenRecord>| token.expires_ms > now && token.allows(None, Permission::Admin);
         let mut administrators = catalog.tokens.values().filter(is_administrator).map(|token| &token.name);

@@ -35,7 +35,7 @@ impl Api {
             problems.into_iter().next().map_or(Ok(()), Err)?;
         }
         if !triggers.is_empty() {
-            self.parts.calls.prepare_triggers().await?;
+            self.deps.calls.prepare_triggers().await?;
         }
         self.change(request, Command::SetTriggers { name: function, triggers }).await
     }
@@ -53,7 +53,7 @@ impl Api {
     /// The triggers of one namespace, or of all that the caller may read, by function and name.
     pub(crate) async fn triggers(&self, namespace: Option<&Label>) -> Result<Vec<TriggerStatus>, ApiError> {
         self.allow_list(namespace, Operation::ListTriggers)?;
-        let mut triggers = self.parts.calls.triggers(namespace).await?;
+        let mut triggers = self.deps.calls.triggers(namespace).await?;
         triggers.retain(|trigger| self.may(Some(&trigger.function.namespace), Operation::ListTriggers));
         Ok(triggers)
     }
@@ -66,7 +66,7 @@ impl Api {
     ) -> Result<InvocationId, ApiError> {
         audit::about(AuditedChange::new("schedule run", format_args!("{namespace}/{name}"), None));
         self.allow(Some(&namespace), Operation::RunSchedule)?;
-        let calls = Arc::clone(&self.parts.calls);
+        let calls = Arc::clone(&self.deps.calls);
         self.owned(async move { Ok(calls.run_schedule(&namespace, &name).await?) }).await
     }
 
@@ -80,7 +80,7 @@ impl Api {
         let change = if is_paused { "schedule pause" } else { "schedule resume" };
         audit::about(AuditedChange::new(change, format_args!("{namespace}/{name}"), None));
         self.allow(Some(&namespace), Operation::ChangeTriggers)?;
-        let calls = Arc::clone(&self.parts.calls);
+        let calls = Arc::clone(&self.deps.calls);
         self.set_while_awaited(async move { Ok(calls.set_schedule_paused(&namespace, &name, is_paused).await?) }).await
     }
 }

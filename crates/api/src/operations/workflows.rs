@@ -29,7 +29,7 @@ impl Api {
             let is_changed = *released != spec;
             return self.change_released_workflow(name, Some(spec)).await.map(|()| is_changed);
         }
-        let workflows = Arc::clone(&self.parts.workflows);
+        let workflows = Arc::clone(&self.deps.workflows);
         self.set_while_awaited(async move { Ok(workflows.set(&name, &spec).await?) }).await
     }
 
@@ -40,7 +40,7 @@ impl Api {
             self.remove_shadowed_workflow(&name).await?;
             return self.change_released_workflow(name, None).await;
         }
-        let workflows = Arc::clone(&self.parts.workflows);
+        let workflows = Arc::clone(&self.deps.workflows);
         self.set_while_awaited(async move { Ok(workflows.remove(&name).await?) }).await
     }
 
@@ -68,7 +68,7 @@ impl Api {
         namespace: Option<&Label>,
     ) -> Result<Vec<(WorkflowName, WorkflowSpec)>, ApiError> {
         self.allow_list(namespace, Operation::ListWorkflows)?;
-        let mut workflows = self.parts.workflows.list(namespace).await?;
+        let mut workflows = self.deps.workflows.list(namespace).await?;
         workflows.retain(|(name, _)| self.may(Some(&name.namespace), Operation::ListWorkflows));
         Ok(workflows)
     }
@@ -77,7 +77,7 @@ impl Api {
     pub(crate) async fn start_run(&self, new: NewRun) -> Result<InvocationId, ApiError> {
         self.allow(Some(&new.workflow.namespace), Operation::AccessRun)?;
         let body = self.bound_body(new.body);
-        Ok(self.parts.workflows.start_as(&idempotency_scope(), NewRun { body, ..new }).await?)
+        Ok(self.deps.workflows.start_as(&idempotency_scope(), NewRun { body, ..new }).await?)
     }
 
     /// A body that fails if it stalls.
@@ -93,13 +93,13 @@ impl Api {
         limit: usize,
     ) -> Result<RunPage, ApiError> {
         self.allow(Some(&workflow.namespace), Operation::ListWorkflows)?;
-        Ok(self.parts.workflows.runs(workflow, after, limit).await?)
+        Ok(self.deps.workflows.runs(workflow, after, limit).await?)
     }
 
     /// One run.
     pub(crate) async fn find_run(&self, id: InvocationId) -> Result<Run, ApiError> {
         self.allow_somewhere(Operation::AccessRun)?;
-        let run = self.parts.workflows.find(id).await?;
+        let run = self.deps.workflows.find(id).await?;
         // Others do not learn whether the run exists.
         if self.may(Some(&run.workflow.namespace), Operation::AccessRun) {
             return Ok(run);
@@ -121,7 +121,7 @@ impl Api {
                 format!("the run {id} has the steps 1 to {steps}, not {number}"),
             ));
         }
-        Ok(self.parts.workflows.step_input(id, number - usize::from(!is_output)).await?)
+        Ok(self.deps.workflows.step_input(id, number - usize::from(!is_output)).await?)
     }
 
     /// The result of a run in the form of a call. `None` if there is no such run, or if the caller may not see it.
@@ -131,9 +131,9 @@ impl Api {
         wait: Duration,
     ) -> Result<Option<StoredCall>, ApiError> {
         let is_visible = |call: &StoredCall| self.may(Some(&call.record().function.namespace), Operation::AccessCall);
-        let found = self.parts.workflows.find_as_call(id, Duration::ZERO).await?.filter(is_visible);
+        let found = self.deps.workflows.find_as_call(id, Duration::ZERO).await?.filter(is_visible);
         match found {
-            Some(StoredCall::Live(_)) if !wait.is_zero() => Ok(self.parts.workflows.find_as_call(id, wait).await?),
+            Some(StoredCall::Live(_)) if !wait.is_zero() => Ok(self.deps.workflows.find_as_call(id, wait).await?),
             found => Ok(found),
         }
     }
@@ -142,7 +142,7 @@ impl Api {
     pub(crate) async fn cancel_run(self: &Arc<Self>, id: InvocationId) -> Result<Run, ApiError> {
         audit::about(AuditedChange::new("workflow cancel", id, None));
         self.find_run(id).await?;
-        let workflows = Arc::clone(&self.parts.workflows);
+        let workflows = Arc::clone(&self.deps.workflows);
         self.owned(async move { Ok(workflows.cancel(id).await?) }).await
     }
 
@@ -150,7 +150,7 @@ impl Api {
     pub(crate) async fn resume_run(self: &Arc<Self>, id: InvocationId) -> Result<Run, ApiError> {
         audit::about(AuditedChange::new("workflow resume", id, None));
         self.find_run(id).await?;
-        let workflows = Arc::clone(&self.parts.workflows);
+        let workflows = Arc::clone(&self.deps.workflows);
         self.owned(async move { Ok(workflows.resume(id).await?) }).await
     }
 
@@ -159,7 +159,7 @@ impl Api {
         audit::about(AuditedChange::new("workflow signal", format_args!("{id}/{}", signal.name), None));
         self.find_run(id).await?;
         let signal = NewSignal { body: self.bound_body(signal.body), ..signal };
-        let workflows = Arc::clone(&self.parts.workflows);
+        let workflows = Arc::clone(&self.deps.workflows);
         self.owned(async move { Ok(workflows.signal(id, signal).await?) }).await
     }
 }

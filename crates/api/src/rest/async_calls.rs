@@ -218,7 +218,7 @@ pub(crate) async fn get_result(
     let invalid = || ApiError::bad_request(format!("wait: expected a duration such as 30s, not {:?}", query.wait));
     let wait = if query.wait.is_empty() { Some(Duration::ZERO) } else { parse_duration(&query.wait) };
     let call = api.find_call(id, wait.ok_or_else(invalid)?.min(MAX_WAIT)).await?;
-    let mut response = api.parts.calls.respond(id, &call).await;
+    let mut response = api.deps.calls.respond(id, &call).await;
     forbid_scripts(response.headers_mut());
     Ok(response.map(HttpBody::new))
 }

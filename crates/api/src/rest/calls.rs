@@ -76,7 +76,7 @@ pub fn request_body(body: HttpBody) -> Body {
 /// Runs a call. Returns the function's reply or an error response.
 pub async fn run_call(api: &Api, id: InvocationId, target: &FunctionRef, mut call: CallRequest) -> Response {
     // In a private cluster the credentials are for this API, and functions must not see them.
-    if api.parts.authority.is_some() {
+    if api.deps.authority.is_some() {
         call.headers.remove(header::AUTHORIZATION);
     }
     run_call_from(None, api, id, target, call).await

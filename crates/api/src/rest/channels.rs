@@ -86,7 +86,7 @@ pub(crate) async fn answer_function(
     }
     let path = request.uri().path().strip_prefix(CHANNELS).unwrap_or_default();
     let channel = ChannelName::from_function(&caller.name.namespace, &caller.spec.channels, path)?;
-    let id = api.parts.channels.publish(&channel, read_event(request).await?).await?;
+    let id = api.deps.channels.publish(&channel, read_event(request).await?).await?;
     Ok(Json(PublishedEvent { id: id.to_string() }).into_response())
 }
 

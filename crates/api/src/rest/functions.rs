@@ -225,7 +225,7 @@ async fn read_logs(
     let since_ms = since_ms.max(u64::from(invocation.is_some()));
     let newest = onrush_catalog::LogQuery::newest(name, tail.unwrap_or(DEFAULT_TAIL));
     let lines = api.logs(onrush_catalog::LogQuery { follow, invocation, since_ms, grep, ..newest }).await?;
-    let clock = Arc::clone(&api.parts.clock);
+    let clock = Arc::clone(&api.deps.clock);
     let lines = lines.map(move |line| {
         let mut text = match line {
             Ok(line) => serde_json::to_vec(&LogView::from(convert::log_line(line, clock.now_ms())))?,

@@ -23,7 +23,7 @@ endpoints! {
 /// Returns the OpenAPI document.
 #[utoipa::path(get, path = "/openapi.json", responses((status = 200, body = AnyJson)))]
 async fn get_openapi(State(api): State<Arc<Api>>) -> Json<Value> {
-    Json(super::openapi::document(api.parts.authority.is_some()))
+    Json(super::openapi::document(api.deps.authority.is_some()))
 }
 
 /// Returns the node's metrics in the text format of Prometheus.
@@ -31,9 +31,8 @@ async fn get_openapi(State(api): State<Arc<Api>>) -> Json<Value> {
 async fn get_metrics(State(api): State<Arc<Api>>) -> Result<impl IntoResponse, ApiError> {
     api.allow(None, Operation::ReadCluster)?;
     api.refresh_wanted_workers().await;
-    let mut text =
-        hide_databases((api.parts.metrics)(), |namespace| api.may(Some(namespace), Operation::ReadDatabases));
-    text.push_str(&api.parts.reports.render_metrics(&|namespace| api.may(namespace, Operation::ReadFunctions)));
+    let mut text = hide_databases((api.deps.metrics)(), |namespace| api.may(Some(namespace), Operation::ReadDatabases));
+    text.push_str(&api.deps.reports.render_metrics(&|namespace| api.may(namespace, Operation::ReadFunctions)));
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }
 
@@ -60,7 +59,7 @@ async fn check_health() -> &'static str {
 /// Returns 200 while the node accepts calls.
 #[utoipa::path(get, path = "/readyz", responses((status = 200, body = String), Errors<503>))]
 async fn check_readiness(State(api): State<Arc<Api>>) -> Result<&'static str, ApiError> {
-    (api.parts.ready)().map(|()| "ready\n").map_err(|why| ApiError::new(Code::Unavailable, why))
+    (api.deps.ready)().map(|()| "ready\n").map_err(|why| ApiError::new(Code::Unavailable, why))
 }
 
 #[cfg(test)]

@@ -102,7 +102,7 @@ impl Bench {
         let store = crate::calls_store();
         let (writes, held) = hold_calls(state.reader(), &store, &catalog);
         let mut writes: Vec<_> = writes.collect();
-        writes.extend(restart_schedules(state.reader(), &catalog, self.queue.parts.clock.now_ms()));
+        writes.extend(restart_schedules(state.reader(), &catalog, self.queue.deps.clock.now_ms()));
         self.keys.write(&self.queue.store, writes).await.unwrap();
 
         let queue = Arc::clone(&self.queue);

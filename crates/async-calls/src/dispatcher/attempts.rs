@@ -78,7 +78,7 @@ impl Dispatcher {
         let attempts: Vec<_> = state.running.iter().map(|(id, running)| (*id, running.revision)).collect();
         for page in attempts.chunks(PAGE) {
             let keys: Vec<_> = page.iter().map(|(id, _)| call_key(*id)).collect();
-            let read = self.queue.parts.keys.get(&self.queue.store, &keys, Consistency::Fresh);
+            let read = self.queue.deps.keys.get(&self.queue.store, &keys, Consistency::Fresh);
             let Ok(Ok(entries)) = timeout(CANCEL_CHECK_INTERVAL, read).await else { break };
             for ((id, revision), entry) in page.iter().zip(entries) {
                 if entry.is_none_or(|entry| entry.revision != *revision) {

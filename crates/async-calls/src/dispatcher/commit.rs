@@ -50,7 +50,7 @@ impl Dispatcher {
     async fn commit_batch(&self, mut batch: Vec<Transition>, state: &mut DispatcherState) {
         while !batch.is_empty() {
             let writes = join_additions(batch.iter().flat_map(|transition| transition.writes.iter().cloned()));
-            match self.queue.parts.keys.write(&self.queue.store, writes).await {
+            match self.queue.deps.keys.write(&self.queue.store, writes).await {
                 Ok(written) => {
                     self.queue.progress.dispatch.advance();
                     batch.into_iter().for_each(|transition| self.apply(transition, written.revision, state));
@@ -89,7 +89,7 @@ impl Dispatcher {
 
         let ids: Vec<_> = state.unconfirmed.iter().copied().collect();
         let keys: Vec<_> = ids.iter().map(|id| call_key(*id)).collect();
-        let found = self.queue.parts.keys.get(&self.queue.store, &keys, Consistency::Fresh).await;
+        let found = self.queue.deps.keys.get(&self.queue.store, &keys, Consistency::Fresh).await;
         // Without a majority, the next round tries again.
         let Ok(found) = found else { return };
 

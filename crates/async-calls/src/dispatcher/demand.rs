@@ -34,7 +34,7 @@ impl Dispatcher {
         }
         let now = *state.last_survey.insert(Instant::now());
 
-        let catalog = Arc::clone(&self.queue.parts.catalog.borrow());
+        let catalog = Arc::clone(&self.queue.deps.catalog.borrow());
         let in_sources = self.queue.demand.source_backlogs();
         let queued = view.queues().take(MAX_QUEUES).filter_map(|row| row.queue().function());
         let functions: BTreeSet<_> = queued.chain(in_sources.keys().cloned()).collect();

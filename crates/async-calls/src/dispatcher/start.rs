@@ -72,7 +72,7 @@ impl Dispatcher {
         state: &mut DispatcherState,
         ended: &BTreeSet<InvocationId>,
     ) -> Vec<Transition> {
-        let catalog = Arc::clone(&self.queue.parts.catalog.borrow());
+        let catalog = Arc::clone(&self.queue.deps.catalog.borrow());
         let slots = self.max_running(&catalog).saturating_sub(state.running.len()).min(MAX_STARTS);
         if slots == 0 {
             return Vec::new();

@@ -240,7 +240,7 @@ async fn a_delayed_call_with_an_ordering_key_runs_although_an_earlier_leader_has
     let second = bench.accept("second", after(60)).await;
     let stored = bench.queue.find(second).await.unwrap().unwrap();
     let row = QueueName::of(stored.record()).row(stored.record().due_ms, second);
-    bench.queue.parts.keys.write(&bench.queue.store, crate::changes::delete_row(row)).await.unwrap();
+    bench.queue.deps.keys.write(&bench.queue.store, crate::changes::delete_row(row)).await.unwrap();
     assert_eq!(bench.end_of(second).await.end, CallEnd::Finished);
 }
 

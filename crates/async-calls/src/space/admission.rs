@@ -123,7 +123,7 @@ impl CallQueue {
 
         match self.writer.write(first_try).await {
             Err(error) if error.code() == Code::TooLarge && self.may_use_reserve(namespace).await => {
-                Ok(self.parts.keys.write(&self.store, writes()).await?.counters)
+                Ok(self.deps.keys.write(&self.store, writes()).await?.counters)
             }
             written => written,
         }
@@ -139,14 +139,14 @@ impl CallQueue {
     /// # Errors
     /// The store is unavailable.
     pub async fn waiting_bytes(&self, namespace: &Label) -> Result<u64, StoreError> {
-        let found = self.parts.keys.get(&self.store, &[size_key(namespace)], Consistency::Fresh).await?;
+        let found = self.deps.keys.get(&self.store, &[size_key(namespace)], Consistency::Fresh).await?;
         Ok(found.iter().flatten().find_map(Entry::as_counter).unwrap_or_default().unsigned_abs())
     }
 
     /// Not from the local replica: a node can still send writes to the leader while its replica lags.
     async fn read_pressures(&self) -> Result<BTreeMap<Label, Pressure>, StoreError> {
         let range = KeyRange { prefix: PRESSURES.to_owned(), after: None, limit: 0 };
-        let page = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+        let page = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
         Ok(page.entries.iter().filter_map(|(key, entry)| read_pressure(key, entry)).collect())
     }
 }

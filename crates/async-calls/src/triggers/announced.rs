@@ -47,12 +47,12 @@ impl EventSink {
 
         let id = InvocationId::new();
         let key = announced_key(&self.function.namespace, &self.name, id);
-        let announced_ms = queue.parts.clock.now_ms();
+        let announced_ms = queue.deps.clock.now_ms();
         let expires_ms = Some(announced_ms.saturating_add(to_millis(LONGEST_EVENT)));
         // The value starts with the time, because listed entries carry no timestamp.
         let value = [&announced_ms.to_be_bytes()[..], &details[..]].concat().into();
         let write = Write::new(key.clone(), Change::Set { value, expires_ms });
-        let written = queue.parts.keys.write(&queue.store, vec![write]).await;
+        let written = queue.deps.keys.write(&queue.store, vec![write]).await;
         let revision = written.inspect_err(|error| self.record_store_error(error))?.revision;
         Ok(Announcement { key, revision, announced_ms, details })
     }
@@ -101,7 +101,7 @@ impl EventSink {
     /// Forgets an event that has not happened. If that fails, the announcement expires.
     pub async fn withdraw(&self, announcement: Announcement) {
         let delete = Write::new(announcement.key, Change::Delete);
-        if let Err(error) = self.queue.parts.keys.write(&self.queue.store, vec![delete]).await {
+        if let Err(error) = self.queue.deps.keys.write(&self.queue.store, vec![delete]).await {
             tracing::debug!(%error, "announcement of an event was not deleted and expires later");
         }
     }
@@ -113,7 +113,7 @@ impl EventSink {
     pub async fn announcements(&self) -> Result<Vec<Announcement>, StoreError> {
         let prefix = announced_prefix(&self.function.namespace, &self.name);
         let range = KeyRange { prefix, after: None, limit: 0 };
-        let page = self.queue.parts.keys.list(&self.queue.store, &range, Consistency::Fresh).await?;
+        let page = self.queue.deps.keys.list(&self.queue.store, &range, Consistency::Fresh).await?;
         let read = |(key, entry): (Key, onrush_kv::Entry)| {
             let (time, _) = entry.value.split_first_chunk::<8>()?;
             let announced_ms = u64::from_be_bytes(*time);

@@ -44,7 +44,7 @@ impl EventSink {
     }
 
     async fn read_capacity(&self, body_bytes: usize) -> Result<usize, StoreError> {
-        let keys = &self.queue.parts.keys;
+        let keys = &self.queue.deps.keys;
         let prefix = QueueName::of_function(&self.function).new_calls_prefix();
         let range = KeyRange { prefix, after: None, limit: BATCH };
         if keys.list(&self.queue.store, &range, Consistency::Local).await?.entries.len() >= BATCH {

@@ -57,8 +57,8 @@ impl EventFollower {
 
     async fn survey_triggers(&self) {
         loop {
-            let catalog = self.queue.parts.catalog.borrow().clone();
-            let now_ms = self.queue.parts.clock.now_ms();
+            let catalog = self.queue.deps.catalog.borrow().clone();
+            let now_ms = self.queue.deps.clock.now_ms();
             let store = &self.queue.store;
             let survey = self.read_as_leader(|state| survey_health(CallsView { state, store, now_ms }, &catalog));
             metrics::set_failing_triggers(&survey.failing);
@@ -76,7 +76,7 @@ impl EventFollower {
             sleep(interval).await;
             interval = if self.replica.leading_state().is_some() { LEADER_INTERVAL } else { FOLLOWER_INTERVAL };
 
-            let catalog = self.queue.parts.catalog.borrow().clone();
+            let catalog = self.queue.deps.catalog.borrow().clone();
             let wanted = self.read_as_leader(|state| self.find_triggers(&catalog, state));
 
             followed.retain(|trigger, task| wanted.contains_key(trigger) && !task.is_finished());

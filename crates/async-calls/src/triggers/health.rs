@@ -213,7 +213,7 @@ impl EventSink {
     /// Timestamps an error, and makes its text safe for terminals.
     fn describe_error(&self, reason: &str) -> TimedError {
         let printable = reason.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
-        TimedError { message: printable.take(MAX_ERROR_CHARS).collect(), at_ms: self.queue.parts.clock.now_ms() }
+        TimedError { message: printable.take(MAX_ERROR_CHARS).collect(), at_ms: self.queue.deps.clock.now_ms() }
     }
 
     fn update_reports<T>(&self, update: impl FnOnce(&mut LocalReports) -> T) -> T {
@@ -270,7 +270,7 @@ impl CallQueue {
 
     async fn write_health_page(&self, changes: &[PendingChange]) -> Result<(), StoreError> {
         let keys: Vec<_> = changes.iter().map(|pending| pending.key.clone()).collect();
-        let entries = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await?;
+        let entries = self.deps.keys.get(&self.store, &keys, Consistency::Fresh).await?;
         let mut writes = Vec::new();
         for (PendingChange { key, definition, change }, entry) in changes.iter().zip(entries) {
             let stored = entry.and_then(|entry| <TriggerHealth as Stored>::decode(&entry.value).ok());
@@ -279,7 +279,7 @@ impl CallQueue {
             }
         }
         if !writes.is_empty() {
-            self.parts.keys.write(&self.store, writes).await?;
+            self.deps.keys.write(&self.store, writes).await?;
         }
         Ok(())
     }

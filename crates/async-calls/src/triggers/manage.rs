@@ -82,7 +82,7 @@ impl CallQueue {
     /// # Errors
     /// The store is unavailable.
     pub async fn prepare_triggers(&self) -> Result<(), StoreError> {
-        self.parts.keys.get(&self.store, &[ticket_key()], Consistency::Fresh).await.map(drop)
+        self.deps.keys.get(&self.store, &[ticket_key()], Consistency::Fresh).await.map(drop)
     }
 
     /// Lists the triggers of one namespace or of all namespaces, sorted by function and name.
@@ -120,7 +120,7 @@ impl CallQueue {
     }
 
     fn read_definitions(&self, namespace: Option<&Label>) -> Vec<TriggerStatus> {
-        let catalog = self.parts.catalog.borrow();
+        let catalog = self.deps.catalog.borrow();
         let functions = catalog.functions.values();
         let functions = functions.filter(|function| namespace.is_none_or(|one| *one == function.name.namespace));
         let triggers = functions.flat_map(|function| {
@@ -145,7 +145,7 @@ impl CallQueue {
     async fn read_health(&self, namespace: Option<&Label>, triggers: &mut [TriggerStatus]) -> Result<(), StoreError> {
         let rows = self.read_rows(health_prefix(namespace)).await?;
         let held = self.read_rows(HELD_TRIGGERS.to_owned()).await?;
-        let now_ms = self.parts.clock.now_ms();
+        let now_ms = self.deps.clock.now_ms();
 
         for trigger in triggers {
             let namespace = &trigger.function.namespace;
@@ -171,7 +171,7 @@ impl CallQueue {
         let mut rows = BTreeMap::new();
         let mut range = KeyRange { prefix, after: None, limit: 0 };
         loop {
-            let page = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await?;
+            let page = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await?;
             range.after = page.entries.last().map(|(key, _)| key.clone());
             rows.extend(page.entries.into_iter().map(|(key, entry)| (key, entry.value)));
             if !page.has_more {
@@ -190,7 +190,7 @@ impl CallQueue {
 
         let keys = calls.iter().flat_map(|(id, trigger)| [call_key(*id), dead_letter_index(&trigger.function, *id)]);
         let keys: Vec<_> = keys.collect();
-        let entries = self.parts.keys.get(&self.store, &keys, Consistency::Local).await?;
+        let entries = self.deps.keys.get(&self.store, &keys, Consistency::Local).await?;
 
         for ((_, trigger), entries) in calls.iter_mut().zip(entries.chunks(2)) {
             let [live, dead] = entries else { continue };
@@ -225,13 +225,13 @@ impl CallQueue {
                 return Ok(());
             }
 
-            let next_ms = timing.next_after(self.parts.clock.now_ms());
+            let next_ms = timing.next_after(self.deps.clock.now_ms());
             // This node's catalog may be older than the leader's.
             let definition = trigger.changed.0.max(state.definition);
             let state = ScheduleState { definition, next_ms, is_paused, ..state };
             let condition = revision.map_or(Condition::Absent, Condition::Revision);
             let change = Change::Set { value: Stored::encode(&state), expires_ms: None };
-            match self.parts.keys.write(&self.store, vec![Write { key: key.clone(), condition, change }]).await {
+            match self.deps.keys.write(&self.store, vec![Write { key: key.clone(), condition, change }]).await {
                 Ok(_) => return Ok(()),
                 // The schedule has fired concurrently.
                 Err(StoreError::Conflict(_)) => {}
@@ -243,13 +243,13 @@ impl CallQueue {
 
     /// The state of a schedule with its revision; the default and no revision before its first write.
     pub(super) async fn read_schedule_state(&self, key: &Key) -> Result<(ScheduleState, Option<u64>), StoreError> {
-        let found = self.parts.keys.get(&self.store, std::slice::from_ref(key), Consistency::Fresh).await?;
+        let found = self.deps.keys.get(&self.store, std::slice::from_ref(key), Consistency::Fresh).await?;
         let Some(entry) = found.into_iter().next().flatten() else { return Ok((ScheduleState::default(), None)) };
         Ok((<ScheduleState as Stored>::decode(&entry.value)?, Some(entry.revision)))
     }
 
     pub(super) fn find_schedule(&self, namespace: &Label, name: &Label) -> Result<FoundSchedule, CodedError> {
-        let catalog = self.parts.catalog.borrow();
+        let catalog = self.deps.catalog.borrow();
         let found = catalog.trigger(namespace, name).and_then(|(function, trigger)| {
             let spec = trigger.spec.schedule()?.clone();
             Some(FoundSchedule { function: function.name.clone(), trigger: Arc::clone(trigger), spec })

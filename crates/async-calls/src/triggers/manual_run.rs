@@ -30,7 +30,7 @@ impl CallQueue {
         self.admit_call(&function, None).await?;
 
         let prepare = |order| {
-            let request = TriggeredRequest::scheduled(name, &spec, self.parts.clock.now_ms());
+            let request = TriggeredRequest::scheduled(name, &spec, self.deps.clock.now_ms());
             self.prepare_triggered(&function, name, &trigger.spec, request, order)
         };
         if spec.overlap == Overlap::Allow {
@@ -63,7 +63,7 @@ impl CallQueue {
     async fn refuse_overlap(&self, name: &Label, state: &ScheduleState) -> Result<(), CodedError> {
         let Ok(last) = state.last_call.parse::<InvocationId>() else { return Ok(()) };
         let keys = [call_key(last), held_call_key(last)];
-        let found = self.parts.keys.get(&self.store, &keys, Consistency::Fresh).await.map_err(to_coded_error)?;
+        let found = self.deps.keys.get(&self.store, &keys, Consistency::Fresh).await.map_err(to_coded_error)?;
         if !matches!(found[..], [Some(_), None]) {
             return Ok(());
         }
@@ -85,7 +85,7 @@ impl CallQueue {
         let prefix = format!("o/{}/", last_tick.key);
         let after = Some(order_key(&last_tick.key, last_tick.ticket));
         let range = KeyRange { prefix: prefix.clone(), after, limit: MAX_QUEUED };
-        let queued = self.parts.keys.list(&self.store, &range, Consistency::Fresh).await.map_err(to_coded_error)?;
+        let queued = self.deps.keys.list(&self.store, &range, Consistency::Fresh).await.map_err(to_coded_error)?;
         if queued.entries.len() == MAX_QUEUED {
             let why = format!("{MAX_QUEUED} runs of schedule {name} are waiting; try again when some have ended");
             return Err(CodedError { code: Code::RateLimited, why });

@@ -89,14 +89,14 @@ impl Scheduler {
     pub async fn run(self, stop: CancellationToken) {
         stop.run_until_cancelled(self.replica.wait_until_hosted()).await;
 
-        let mut catalog = self.queue.parts.catalog.clone();
+        let mut catalog = self.queue.deps.catalog.clone();
         let mut schedules = self.read_schedules(&catalog.borrow_and_update().clone());
         let mut schedules_read_at = Instant::now();
         let mut was_leading = false;
         let mut clock_step_detector = ClockStepDetector::default();
         let mut clock_checked_at = Instant::now();
         loop {
-            let now_ms = self.queue.parts.clock.now_ms();
+            let now_ms = self.queue.deps.clock.now_ms();
             let must_check_next = clock_checked_at.elapsed() >= CLOCK_CHECK_INTERVAL;
             if must_check_next {
                 clock_checked_at = Instant::now();
@@ -192,7 +192,7 @@ impl Scheduler {
         let Round { writes, outdated, next_ms } = round;
         if !outdated.is_empty() {
             // Leftover rows are found again after the next catalog change.
-            let deleted = self.queue.parts.keys.write(&self.queue.store, outdated).await;
+            let deleted = self.queue.deps.keys.write(&self.queue.store, outdated).await;
             deleted.map_or_else(|error| debug!(%error, "states of removed schedules stay"), drop);
         }
 
@@ -201,7 +201,7 @@ impl Scheduler {
             return if written.into_iter().all(|done| done) { Duration::ZERO } else { WRITE_BACKOFF };
         }
 
-        let now_ms = self.queue.parts.clock.now_ms();
+        let now_ms = self.queue.deps.clock.now_ms();
         next_ms.map_or(LEADER_INTERVAL, |next| Duration::from_millis(next.saturating_sub(now_ms)).min(LEADER_INTERVAL))
     }
 

@@ -90,7 +90,7 @@ impl CallQueue {
             function: function.clone(),
             target: Target::Function(spec.qualifier.clone()),
             policy: self.policy_of_function(function),
-            accepted_ms: self.parts.clock.now_ms(),
+            accepted_ms: self.deps.clock.now_ms(),
             due_ms: IMMEDIATELY,
             lease: None,
             attempts: 0,

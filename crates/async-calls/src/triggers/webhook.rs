@@ -78,7 +78,7 @@ impl Webhooks {
         let name = name.parse::<Label>().ok()?;
         let namespace = namespace.parse::<Label>().ok()?;
 
-        let catalog = self.queue.parts.catalog.borrow();
+        let catalog = self.queue.deps.catalog.borrow();
         let (function, trigger) = catalog.trigger(&namespace, &name)?;
         let spec = trigger.spec.webhook()?.clone();
         let events = EventSink::new(&self.queue, function, &name, trigger);
@@ -156,7 +156,7 @@ impl Webhook {
         headers: &'a HeaderMap,
         body: &Bytes,
     ) -> Result<Signature<'a>, CodedError> {
-        let now = self.events.queue.parts.clock.now_ms() / 1_000;
+        let now = self.events.queue.deps.clock.now_ms() / 1_000;
         let verified = Signature::read(&self.spec, headers)
             .and_then(|signature| signature.verify(&self.spec, secret.expose(), body, now).map(|()| signature));
         verified.map_err(|why| {

@@ -70,7 +70,7 @@ impl CallQueue {
     /// A change that is larger than a batch is written in parts.
     async fn write_in_order(&self, writes: &[Write]) -> bool {
         for part in writes.chunks(MAX_BATCH.writes) {
-            if let Err(error) = self.parts.keys.write(&self.store, part.to_vec()).await {
+            if let Err(error) = self.deps.keys.write(&self.store, part.to_vec()).await {
                 debug!(%error, "upkeep of calls was not written, trying again");
                 if error.code() != Code::Conflict {
                     self.progress.upkeep.fail(error);

@@ -67,7 +67,7 @@ async fn store_form(
     compression: Compression,
     plain: Response<Body>,
 ) -> Option<()> {
-    let (head, mut body) = (context.parts.compress)(compression, plain).await.into_parts();
+    let (head, mut body) = (context.deps.compress)(compression, plain).await.into_parts();
     head.headers.get(header::CONTENT_ENCODING)?;
     let mut compressed = Vec::with_capacity(reply.weight() as usize);
     while let Some(frame) = body.frame().await {

@@ -45,7 +45,7 @@ impl CachingInvoke {
         request: &mut Parts,
         deadline: Deadline,
     ) -> Option<Reply> {
-        let arrived_at = self.context.parts.purges.position();
+        let arrived_at = self.context.deps.purges.position();
         if let Ok(FlightState::Replied(reply)) = deadline.bound(wait_for_outcome(&mut watcher)).await
             && !reply.varies_by_added_header()
             && reply.is_for(&request.headers, arrived_at)

@@ -126,8 +126,8 @@ impl Entropy for NoJitter {
     }
 }
 
-fn parts() -> CacheParts {
-    CacheParts { purges: Purges::new(), compress: compressed_forms::compress, log: Arc::new(|_, _| {}) }
+fn parts() -> CacheDependencies {
+    CacheDependencies { purges: Purges::new(), compress: compressed_forms::compress, log: Arc::new(|_, _| {}) }
 }
 
 fn shared_with(config: Config, inner: &Arc<FakeFunction>, scope: SharingScope) -> Arc<CachingInvoke> {

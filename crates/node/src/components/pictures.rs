@@ -10,8 +10,8 @@ use onrush_cache::Purges;
 use onrush_egress::{HostConnector, Transport, public_tls};
 use onrush_invoke::{Body, Invoke, InvokeError};
 use onrush_pictures::{
-    COMPONENT_NAME, FontFiles, FontLibrary, HostParts, PictureHost, PictureService, ResultStore, ServiceParts,
-    SourceReader, component_spec, write_component,
+    COMPONENT_NAME, FontFiles, FontLibrary, HostDependencies, PictureHost, PictureService, ResultStore,
+    ServiceDependencies, SourceReader, component_spec, write_component,
 };
 use onrush_system::DiskReserve;
 use onrush_types::{ArtifactRef, FunctionName};
@@ -21,13 +21,13 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use crate::{components::load_source, context::NodeContext, data_paths::data_paths, node_base::NodeBase};
 
 /// What the service and the host share.
-pub(crate) struct PictureParts {
+pub(crate) struct PictureDependencies {
     fonts: Arc<FontLibrary>,
     reader: Arc<SourceReader>,
     purges: Arc<Purges>,
 }
 
-impl PictureParts {
+impl PictureDependencies {
     pub(crate) fn new(assets: &Arc<Assets>, purges: &Arc<Purges>) -> Self {
         let fonts = FontLibrary::new(Arc::new(StaticFonts(Arc::clone(assets))));
         Self { fonts, reader: SourceReader::new(), purges: Arc::clone(purges) }
@@ -49,7 +49,7 @@ impl PictureParts {
         let open = Arc::new(move || write_component(&directory.lock()));
         worker.use_picture_component(PictureComponent { name: COMPONENT_NAME.parse()?, spec: component_spec, open });
 
-        Ok(PictureHost::new(HostParts {
+        Ok(PictureHost::new(HostDependencies {
             next,
             worker: worker.clone(),
             load: load_source(worker),
@@ -68,7 +68,7 @@ impl PictureParts {
         let transport = Transport::Restricted(HostConnector::new(egress.address_rules()));
         let http = transport.into_client(tls.context("[tune.wasm.egress] authorities")?);
         let Self { fonts, reader, purges } = self;
-        Ok(PictureService::new(ServiceParts { router, http, fonts, reader, purges }))
+        Ok(PictureService::new(ServiceDependencies { router, http, fonts, reader, purges }))
     }
 }
 

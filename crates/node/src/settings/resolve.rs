@@ -30,7 +30,7 @@ impl RawSettings {
         let addresses = self.resolve_addresses(&mut problems);
         let roles = self.resolve_roles(&mut problems);
         let name = problems.check("name", self.name.map(|name| name.parse::<Label>()).transpose());
-        let isolation = self.process_isolation.map(|level| level.parse::<Isolation>()).transpose();
+        let isolation = self.process_isolation.map(|text| text.parse::<Isolation>()).transpose();
         let isolation = problems.check("process-isolation", isolation);
         let advertise_gateway = self.advertise_gateway.as_deref().map(parse_address).transpose();
         let advertise_gateway = problems.check("advertise-gateway", advertise_gateway);

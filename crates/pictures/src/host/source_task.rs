@@ -126,7 +126,7 @@ impl SourceTask {
     }
 
     async fn advance(&mut self) {
-        let master = self.host.parts.store.get(&self.source.file(Variant::MASTER)).await;
+        let master = self.host.deps.store.get(&self.source.file(Variant::MASTER)).await;
         let is_photo = self.waiters.front().is_some_and(|first| !first.job.source.is_svg && first.job.output.is_some());
         if master.is_none() && self.original.is_some() && is_photo {
             sleep(BATCH_DELAY).await;
@@ -154,7 +154,7 @@ impl SourceTask {
         while let Ok(waiter) = self.inbox.try_recv() {
             self.accept(waiter);
         }
-        let stored = self.host.parts.store.count(&self.source).await;
+        let stored = self.host.deps.store.count(&self.source).await;
         let mut batch = Batch::new();
         for mut waiter in std::mem::take(&mut self.waiters) {
             if waiter.reply.is_closed() {
@@ -186,7 +186,7 @@ impl SourceTask {
     }
 
     async fn find_known(&self, variant: Variant) -> Option<Outcome> {
-        if let Some(picture) = self.host.parts.store.get(&self.source.file(variant)).await {
+        if let Some(picture) = self.host.deps.store.get(&self.source.file(variant)).await {
             return Some(Ok(Some(picture)));
         }
         let refusal = |variant| self.host.refusals.get(&(self.source.clone(), variant));
@@ -206,7 +206,7 @@ impl SourceTask {
 
     async fn render(&mut self, source: Bytes, input: Input, batch: Batch) {
         let namespace = &self.source.function.namespace;
-        let mark = self.host.parts.purges.mark(namespace);
+        let mark = self.host.deps.purges.mark(namespace);
         let outputs: Vec<_> = batch.iter().filter_map(|(_, job)| job.output.as_ref()).collect();
         let request = RenderRequest {
             namespace,
@@ -219,7 +219,7 @@ impl SourceTask {
         };
         // A card takes two calls: one for its photo, and one for the SVG.
         let max_wait = if request.is_nested { MAX_WAIT / 2 } else { MAX_WAIT };
-        let sent = self.host.queues.run(namespace, max_wait, request.send(&*self.host.parts.worker)).await;
+        let sent = self.host.queues.run(namespace, max_wait, request.send(&*self.host.deps.worker)).await;
         match sent.unwrap_or_else(|refusal| Err(refusal.into())) {
             Ok(rendered) => self.finish(rendered, input, batch, &mark).await,
             Err(PictureError::Failed(error)) if error.code == Code::Behind => self.hand_over(error, &batch),
@@ -261,16 +261,16 @@ impl SourceTask {
             self.keep(Variant::MASTER, String::new(), master, &job.subject).await;
         }
         if batch.iter().any(|(_, job)| mark.is_purged(&job.subject)) {
-            self.host.parts.store.remove_source(&self.source).await;
+            self.host.deps.store.remove_source(&self.source).await;
         } else if mark.has_later_purges() {
-            self.host.parts.store.remove_anonymous(&self.source).await;
+            self.host.deps.store.remove_anonymous(&self.source).await;
         }
     }
 
     async fn keep(&self, variant: Variant, media_type: String, content: Bytes, subject: &CacheSubject) -> Picture {
         let key = self.source.file(variant);
         let picture = Picture::new(&key, media_type, content);
-        self.host.parts.store.put(key, picture.clone(), subject.clone()).await;
+        self.host.deps.store.put(key, picture.clone(), subject.clone()).await;
         picture
     }
 

@@ -83,7 +83,7 @@ impl PictureService {
                 return Ok(Opened::Source(OpenSource { headers: extend_chain(chain, source.headers), ..source }));
             };
 
-            let mark = self.parts.purges.mark(&request.function.namespace);
+            let mark = self.deps.purges.mark(&request.function.namespace);
             let mut response = request.site.get(target).await;
             if response.status().as_u16() >= 400 {
                 if let Some(redirects) = &chain {
@@ -113,7 +113,7 @@ impl PictureService {
         reading: Reading,
     ) -> Result<OpenSource, PictureError> {
         let read = async {
-            let content = self.parts.reader.read(&request.function.namespace, body, announced_length(headers)).await?;
+            let content = self.deps.reader.read(&request.function.namespace, body, announced_length(headers)).await?;
             let subject = CacheSubject::new(&request.function.name).with_url(url.as_str()).with_tags(headers);
             let known = Arc::new(KnownSource { id: SourceId::of(&content).await?, subject, mark, remote: None });
             Ok(OpenSource { known, content: Some(content), headers: HeaderMap::new() })
@@ -172,16 +172,16 @@ impl PictureService {
     /// Sends nothing of the client's request, so all clients may share the result.
     async fn download(&self, request: UrlRequest<'_>, mut url: Url) -> Result<OpenSource, PictureError> {
         let namespace = &request.function.namespace;
-        let mark = self.parts.purges.mark(namespace);
+        let mark = self.deps.purges.mark(namespace);
         let subject = CacheSubject::new(&request.function.name).with_url(url.as_str());
-        let _permit = self.parts.reader.admit_download(namespace).await;
+        let _permit = self.deps.reader.admit_download(namespace).await;
         let mut chain = None;
         let mut age = MAX_REMOTE_AGE;
         for _ in 0..=MAX_REDIRECTS {
             check_source(&url)?;
             let get = Request::get(check_listed(request, &url)?).header(ACCEPT, "image/*");
             let get = get.header(USER_AGENT, "onrush-pictures").body(String::new()).map_err(internal)?;
-            let response = self.parts.http.request(get).await;
+            let response = self.deps.http.request(get).await;
             let (head, body) = response.map_err(|error| unreachable_source(&url, &root_cause(&error)))?.into_parts();
             let caching = head.headers.iter().filter(|(name, _)| *name == CACHE_CONTROL || *name == VARY);
             let caching = caching.map(|(name, value)| (name.clone(), value.clone())).collect();
@@ -201,7 +201,7 @@ impl PictureService {
             }
 
             let body = Body::stream(body.map_err(|error| BodyError::new(Code::Unavailable, error.to_string())));
-            let content = self.parts.reader.read(namespace, body, announced_length(&head.headers)).await?;
+            let content = self.deps.reader.read(namespace, body, announced_length(&head.headers)).await?;
             let remote = Some((Instant::now() + age, headers.clone()));
             let known = Arc::new(KnownSource { id: SourceId::of(&content).await?, subject, mark, remote });
             return Ok(OpenSource { known, content: Some(content), headers });

@@ -65,7 +65,7 @@ impl PictureService {
         output.restrict(request.settings()?);
 
         let source_url = url.source(request.authority, request.prefix)?;
-        let mark = self.parts.purges.mark(&request.function.namespace);
+        let mark = self.deps.purges.mark(&request.function.namespace);
         let OpenSource { known, content, headers } = match self.open(request, &source_url, Reading::IfUnknown).await? {
             Opened::Source(source) => source,
             Opened::Refused(response) => return Ok(response),

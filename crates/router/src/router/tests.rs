@@ -180,7 +180,7 @@ fn cluster(count: u64, local: bool, config: Config) -> Cluster {
     let store = FakeStore::new();
     let view = watch::Sender::new(view(1..=count));
     let peers = nodes.clone();
-    let parts = RouterParts {
+    let parts = RouterDependencies {
         me: NodeId(1),
         local: local.then(|| {
             let node = Arc::clone(&nodes[0]);

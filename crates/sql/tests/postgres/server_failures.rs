@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use onrush_egress::{AddressRules, HostConnector};
 use onrush_sql::{
-    Databases, DatabasesParts, SqlError,
+    Databases, DatabasesDependencies, SqlError,
     testing::{FakePeers, serving_voters},
 };
 use onrush_tests::Postgres;
@@ -54,7 +54,8 @@ async fn a_wrong_url_is_named_and_a_rotated_secret_applies_to_the_next_request()
     await_sessions(&server, "true", 0).await;
 
     let parts = Arc::new(FakePeers::default()).parts(NodeId(1), Arc::clone(&node.catalog), None);
-    let databases = Databases::new(DatabasesParts { hosts: HostConnector::new(AddressRules::default()), ..parts });
+    let databases =
+        Databases::new(DatabasesDependencies { hosts: HostConnector::new(AddressRules::default()), ..parts });
     databases.update(serving_voters([1]));
     let error = TestNode { databases, ..node }.query("select 1").await.unwrap_err();
     assert!(error.code == Code::Forbidden && error.message.contains("allow-networks"), "{error}");

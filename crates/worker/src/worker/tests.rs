@@ -6,7 +6,7 @@ use std::{
 use async_trait::async_trait;
 use http_body_util::BodyExt;
 use onrush_catalog::{ArtifactError, ByteStream, CatalogStore, Command, Proposal, fake::FakeStore};
-use onrush_invoke::Deadline;
+use onrush_invoke::{Deadline, Reached, WorkerTiming};
 use onrush_runtime::fake::FakeRuntime;
 use onrush_seams::SystemClock;
 use onrush_trust::SharedKeys;
@@ -15,7 +15,7 @@ use onrush_types::{
     Revision, Roles, RuntimeKind, SecretName, SecretValue, VersionNumber,
 };
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -89,7 +89,7 @@ fn numbered_node(me: NodeId, config: Config, other_runtime: Option<Arc<dyn Runti
     });
     let view = watch::Sender::new(Arc::new(ClusterView::empty(me)));
     let lender = Arc::new(loans::TestLender::default());
-    let parts = WorkerParts {
+    let parts = WorkerDependencies {
         lenders: lender.clone(),
         log_directory: None,
         node_name: "node-1".into(),

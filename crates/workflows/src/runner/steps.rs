@@ -43,7 +43,7 @@ impl Workflows {
         // A missing run has expired.
         if let Some(mut stored) = runs.read(|view| view.run(id))?? {
             if clock_step.is_some() {
-                let mut change = RunChange::new(&self.parts.rules, stored.clone(), runs.now_ms);
+                let mut change = RunChange::new(&self.deps.rules, stored.clone(), runs.now_ms);
                 if change.discount_clock_step(clock_step) {
                     return self.write(change.into_writes()).await.map(drop);
                 }
@@ -92,7 +92,7 @@ impl Workflows {
     }
 
     async fn apply(&self, stored: StoredRun, change: impl FnOnce(&mut RunChange<'_>)) -> Result<(), StoreError> {
-        let mut changing = RunChange::new(&self.parts.rules, stored, self.now_ms());
+        let mut changing = RunChange::new(&self.deps.rules, stored, self.now_ms());
         change(&mut changing);
         self.write(changing.into_writes()).await.map(drop)
     }
@@ -101,7 +101,7 @@ impl Workflows {
     /// would expire after `keep-results`.
     async fn retain_input(&self, runs: RunsState<'_>, stored: StoredRun) -> Result<(), StoreError> {
         let run = &stored.run;
-        let rules = &self.parts.rules;
+        let rules = &self.deps.rules;
         if run.wait().is_none() || rules.allowed_ms(&run.steps) == rules.max_time_ms() {
             return Ok(());
         }
@@ -129,7 +129,7 @@ impl Workflows {
         let input = input.filter(|input| matches!(input.body, StoredBody::Object(_)));
         let Some(input) = input else { return Ok(()) };
 
-        let rules = &self.parts.rules;
+        let rules = &self.deps.rules;
         let keep_ms = rules.retention().dead_letters_ms.saturating_add(rules.max_time_ms());
         self.store_again(stored, &input, stored.id, self.now_ms().saturating_add(keep_ms)).await.map(drop)
     }
@@ -143,7 +143,7 @@ impl Workflows {
         expires_ms: u64,
     ) -> Result<Option<StoredBody>, StoreError> {
         let name = BodyName { namespace: stored.run.workflow.namespace.clone(), id, part: BodyPart::Request };
-        let calls = &self.parts.calls;
+        let calls = &self.deps.calls;
         match async { calls.store_body(&name, calls.read_body(&input.body).await?, expires_ms).await }.await {
             Ok(body) => Ok(Some(body)),
             Err(error) if matches!(error.code(), Code::NotFound | Code::TooLarge) => {
@@ -167,7 +167,7 @@ impl Workflows {
         let is_text = stored.run.follows_types && signal.is_plain_text();
         let signal = self.read_body(signal).await?;
         let merged = match json.and_then(|json| merge_signal(&json, &signal?, is_text, into)) {
-            Ok(json) if json.len() as u64 > self.parts.rules.calls.max_body.0 => {
+            Ok(json) if json.len() as u64 > self.deps.rules.calls.max_body.0 => {
                 Err(StepFailure::new(CallEnd::Permanent, "input and signal exceed [tune.calls] max-body together"))
             }
             Ok(json) => Ok(StepData { body: self.store_bytes(&stored.run, json.into()).await?, ..StepData::json("") }),
@@ -212,7 +212,7 @@ impl Workflows {
 
         loop {
             let id = stored.id;
-            let mut change = RunChange::new(&self.parts.rules, stored, self.now_ms());
+            let mut change = RunChange::new(&self.deps.rules, stored, self.now_ms());
             let is_complete = accept_parts(&mut change, &parts, succeeded, MAX_CALLS);
             let (run, writes) = change.into_parts();
             let revision = self.write(writes).await?.revision;
@@ -226,7 +226,7 @@ impl Workflows {
     /// A step delays its fan-out while its namespace is overfull, unless no call is left that could free space.
     async fn must_wait_for_space(&self, run: &Run) -> Result<bool, StoreError> {
         let namespace = &run.workflow.namespace;
-        let calls = &self.parts.calls;
+        let calls = &self.deps.calls;
         let is_overfull = run.phase.calls() == 0 && calls.check_space(namespace, Pressure::Overfull).await.is_err();
         Ok(is_overfull && calls.waiting_bytes(namespace).await? > 0)
     }
@@ -250,10 +250,10 @@ impl Workflows {
     /// Reads a stored body. The inner error means that the body is permanently unreadable.
     async fn read_body(&self, data: &StepData) -> Result<Result<Bytes, StepFailure>, StoreError> {
         // It is the input of the run or the response of a step.
-        let calls = &self.parts.rules.calls;
+        let calls = &self.deps.rules.calls;
         let max_bytes = usize::try_from(calls.max_body.max(calls.max_reply).0).unwrap_or(usize::MAX);
         let read = async {
-            let body = self.parts.calls.read_body(&data.body).await?;
+            let body = self.deps.calls.read_body(&data.body).await?;
             body.collect(max_bytes).await.map_err(|error| StoreError::new(error.code, error.message))
         };
         match read.await {
@@ -277,15 +277,15 @@ impl Workflows {
     }
 
     async fn store_bytes(&self, run: &Run, bytes: Bytes) -> Result<StoredBody, StoreError> {
-        let expires_ms = run.expires_ms.max(self.now_ms()).saturating_add(self.parts.rules.retention().results_ms);
+        let expires_ms = run.expires_ms.max(self.now_ms()).saturating_add(self.deps.rules.retention().results_ms);
         let id = InvocationId::new();
         let name = BodyName { namespace: run.workflow.namespace.clone(), id, part: BodyPart::Request };
-        self.parts.calls.store_body(&name, Body::whole(bytes), expires_ms).await
+        self.deps.calls.store_body(&name, Body::whole(bytes), expires_ms).await
     }
 
     /// Completes a step whose calls have all succeeded.
     async fn join(&self, stored: StoredRun, outputs: Vec<StepData>) -> Result<(), StoreError> {
-        let max_bytes = usize::try_from(self.parts.rules.calls.max_body.0).unwrap_or(usize::MAX);
+        let max_bytes = usize::try_from(self.deps.rules.calls.max_body.0).unwrap_or(usize::MAX);
         let mut joined = JoinedResponses::default();
         for output in &outputs {
             let response = match self.read_body(output).await? {
@@ -308,7 +308,7 @@ impl Workflows {
     async fn clean_up(&self, stored: &StoredRun) -> Result<(), StoreError> {
         let StoredRun { id, run, .. } = stored;
         for call in run.open_calls(*id) {
-            self.parts.calls.cancel(call).await?;
+            self.deps.calls.cancel(call).await?;
         }
 
         // A run that has failed can be resumed.
@@ -321,7 +321,7 @@ impl Workflows {
         let inputs = input_prefix(*id);
         let mut range = KeyRange { prefix: run_prefix(*id), after: None, limit: MAX_DELETED };
         loop {
-            let page = self.parts.keys.list(&self.store, &range, Consistency::Local).await?;
+            let page = self.deps.keys.list(&self.store, &range, Consistency::Local).await?;
             range.after = page.entries.last().map(|(key, _)| key.clone());
             let keys = page.entries.into_iter().map(|(key, _)| key);
             let unused =

@@ -27,7 +27,7 @@ impl Api {
     ) -> Result<Vec<Arc<Database>>, ApiError> {
         let databases: Vec<_> = list_databases(catalog, plan)?.into_iter().map(Arc::new).collect();
         for database in &databases {
-            self.parts.databases.define_uncommitted(database);
+            self.deps.databases.define_uncommitted(database);
         }
         Ok(databases)
     }

@@ -74,7 +74,7 @@ impl Api {
         }
         let before = self.catalog(false).await?;
         let mut after = Catalog::clone(&before);
-        after.apply(&Proposal { request, at_ms: self.parts.clock.now_ms(), command: command.clone() });
+        after.apply(&Proposal { request, at_ms: self.deps.clock.now_ms(), command: command.clone() });
 
         let mut successors = Vec::new();
         for entrance in &entrances {
@@ -108,10 +108,10 @@ impl Api {
             databases: databases.to_vec(),
             kept_as: Some(version.number),
         };
-        let status = &self.parts.control.status();
+        let status = &self.deps.control.status();
         let workers = status.nodes.iter().filter(|node| node.alive && node.roles.worker);
         let starts = workers.map(|node| async move {
-            match self.parts.command_peers.as_ref().filter(|_| node.id != status.answered_by) {
+            match self.deps.command_peers.as_ref().filter(|_| node.id != status.answered_by) {
                 Some(peers) => peers.try_start(node.id, job).await.ok(),
                 None => self.try_start_here(job).await.ok(),
             }
@@ -123,8 +123,8 @@ impl Api {
     async fn start_successor(&self, version: &FunctionVersion) -> Result<(), ApiError> {
         let FunctionVersion { function, number, revision, .. } = version;
         let name = VersionName { function: function.clone(), number: *number, revision: *revision };
-        let not_ready = self.parts.control.await_ready(&name, Readiness::Started, MAX_START_WAIT).await;
-        let nodes = self.parts.control.status().nodes;
+        let not_ready = self.deps.control.await_ready(&name, Readiness::Started, MAX_START_WAIT).await;
+        let nodes = self.deps.control.status().nodes;
         let mut workers = nodes.iter().filter(|node| node.alive && node.roles.worker);
         let is_nowhere_ready = workers.all(|worker| not_ready.iter().any(|it| it.node == worker.id));
         let Some(failure) = not_ready.first().filter(|_| is_nowhere_ready) else { return Ok(()) };

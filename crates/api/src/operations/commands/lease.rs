@@ -69,12 +69,12 @@ impl Api {
     ) -> Result<CommandLease, ApiError> {
         let author = audit::principal().map(|principal| format!(" of {principal}")).unwrap_or_default();
         let lease = LeaseKey {
-            keys: Arc::clone(&self.parts.state.keys),
-            clock: Arc::clone(&self.parts.clock),
+            keys: Arc::clone(&self.deps.state.keys),
+            clock: Arc::clone(&self.deps.clock),
             // No client can use this namespace, and no quota of a client applies to it.
             store: StoreName::new(parse::namespace(ACME_NAMESPACE)?, parse::field("store", "commands")?),
             key: parse::field("key", &function.to_string())?,
-            value: format!("{} {kind}{author} through node {}", RequestId::new(), self.parts.node).into(),
+            value: format!("{} {kind}{author} through node {}", RequestId::new(), self.deps.node).into(),
         };
 
         let started = Instant::now();

@@ -28,11 +28,11 @@ impl GuestLog for NoticeLog {
 
 impl Api {
     pub(super) async fn run_on_worker(&self, job: &CommandJob, io: &mut CommandIo) -> CommandResult {
-        let status = self.parts.control.status();
+        let status = self.deps.control.status();
         let mut reasons = Vec::new();
         let mut code = Code::Unavailable;
         for node in choose_workers(&status) {
-            let outcome = match &self.parts.command_peers {
+            let outcome = match &self.deps.command_peers {
                 Some(peers) if node.id != status.answered_by => peers.run(node.id, job, io).await,
                 Some(_) | None => self.run_command_here(job, io).await,
             };
@@ -57,7 +57,7 @@ impl Api {
         let decline = |error: ApiError| CommandError::Declined(CodedError::new(error.code, error.message));
         let _slot = self.running_commands.acquire(&job.function.namespace).map_err(decline)?;
         let runtime = self.runtime(job.spec.runtime).map_err(decline)?;
-        job.databases.iter().for_each(|database| self.parts.databases.define_uncommitted(database));
+        job.databases.iter().for_each(|database| self.deps.databases.define_uncommitted(database));
 
         let open = Box::pin(self.open_version(job, Arc::new(NoticeLog(io.events.downgrade()))));
         let Some(artifact) = io.stop.run_until_cancelled(timeout(self.config.prepare_timeout, open)).await else {
@@ -71,10 +71,10 @@ impl Api {
         let CommandJob { function, version, spec, .. } = job;
         // A secret may have been set through another node a moment ago.
         let catalog = self.catalog(true).await?;
-        let secrets = open_function_secrets(&self.parts.vault, &catalog, function, spec);
+        let secrets = open_function_secrets(&self.deps.vault, &catalog, function, spec);
         let secrets = secrets.map_err(|why| ApiError::new(Code::Unavailable, why))?;
-        let path = self.parts.artifacts.open(spec.artifact).await?;
-        let files = open_further_artifacts(&*self.parts.artifacts, spec).await?;
+        let path = self.deps.artifacts.open(spec.artifact).await?;
+        let files = open_further_artifacts(&*self.deps.artifacts, spec).await?;
         Ok(Artifact {
             function: function.clone(),
             version: *version,

@@ -39,8 +39,8 @@ impl Api {
             live.iter().flat_map(|live| live.code_parts.iter().chain(&live.asset_parts)).collect();
         // To confirm the parts that have not changed, each voter would hash all of them.
         let (reused, mut artifacts): (Vec<_>, Vec<_>) = deploy.spec.artifacts().partition(|it| live_parts.contains(it));
-        artifacts.extend(self.parts.artifacts.find_insecure(reused).await);
-        Ok(secure_all(&*self.parts.artifacts, &artifacts, self.config.secure_timeout).await?)
+        artifacts.extend(self.deps.artifacts.find_insecure(reused).await);
+        Ok(secure_all(&*self.deps.artifacts, &artifacts, self.config.secure_timeout).await?)
     }
 
     /// For versions that have passed [`Self::secure_code`].
@@ -50,7 +50,7 @@ impl Api {
     ) -> UncommittedCode {
         let artifacts: HashSet<_> = specs.into_iter().flat_map(FunctionSpec::artifacts).collect();
         let artifacts = Vec::from_iter(artifacts);
-        let store = Arc::clone(&self.parts.artifacts);
+        let store = Arc::clone(&self.deps.artifacts);
         let timeout = self.config.secure_timeout;
         let mut renewal = JoinSet::new();
         renewal.spawn(renew(Arc::clone(&store), artifacts.clone(), timeout));

@@ -78,8 +78,8 @@ mod tests {
             let spec = FunctionSpec { engine, ..spec.clone() };
             commit(&bench, Command::PutFunction { name: name.clone(), spec, expected: None }).await;
         }
-        let scripts = Arc::new(Scripts(Arc::clone(&bench.api.parts.runtimes[0])));
-        let parts = ApiDependencies { runtimes: vec![scripts], ..ApiDependencies::clone(&bench.api.parts) };
+        let scripts = Arc::new(Scripts(Arc::clone(&bench.api.deps.runtimes[0])));
+        let parts = ApiDependencies { runtimes: vec![scripts], ..ApiDependencies::clone(&bench.api.deps) };
         let deploy = DeployRequest { name, spec, expected: None, is_engine_named: false, request: RequestId::new() };
         (bench, Api::new(Config::default(), parts), deploy)
     }

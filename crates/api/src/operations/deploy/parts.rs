@@ -34,7 +34,7 @@ impl Api {
             spec.code_parts = self.read_parts(name, "code", self.list_code_parts(name, spec.artifact)).await?;
         }
         if let Some(archive) = spec.assets.filter(|archive| archive.size > 0 && spec.asset_parts.is_empty()) {
-            spec.asset_parts = self.read_parts(name, "site", self.parts.assets.list_parts(archive)).await?;
+            spec.asset_parts = self.read_parts(name, "site", self.deps.assets.list_parts(archive)).await?;
         }
         Ok(())
     }
@@ -58,8 +58,8 @@ impl Api {
 
     async fn list_code_parts(&self, name: &FunctionName, code: ArtifactRef) -> Result<Vec<ArtifactRef>, ArtifactError> {
         // It may have been uploaded through another node.
-        self.parts.artifacts.open(code).await?;
-        let bytes = self.parts.artifacts.read_range(code, 0..code.size).await?;
+        self.deps.artifacts.open(code).await?;
+        let bytes = self.deps.artifacts.read_range(code, 0..code.size).await?;
         let index = PartIndex::parse(&bytes).map_err(|why| ArtifactError::Rejected(format!("{name}: {why}")))?;
         Ok(index.map(|index| index.parts).unwrap_or_default())
     }

@@ -68,11 +68,11 @@ impl Api {
         let _permit = acquire_permit(&self.changes, "changes")?;
         // It must get the current secrets.
         self.catalog(true).await?;
-        job.databases.iter().for_each(|database| self.parts.databases.define_uncommitted(database));
+        job.databases.iter().for_each(|database| self.deps.databases.define_uncommitted(database));
         let Some(number) = job.kept_as else {
             return Box::pin(self.try_version(job, true, &Progress::default())).await;
         };
-        let started = self.parts.control.start_upcoming(job.function.clone(), number, job.spec.clone()).await;
+        let started = self.deps.control.start_upcoming(job.function.clone(), number, job.spec.clone()).await;
         let failure = started.err().map(|why| CodedError::new(Code::FunctionFailed, why));
         Ok(TrialReport { failure, ..TrialReport::default() })
     }
@@ -82,11 +82,11 @@ impl Api {
         let runtime = self.runtime(deploy.spec.runtime)?;
         progress.report("inspecting", format!("sha256 {}", deploy.spec.artifact.digest.short()));
         let download = async {
-            let path = self.parts.artifacts.open(deploy.spec.artifact).await?;
+            let path = self.deps.artifacts.open(deploy.spec.artifact).await?;
             if let Some(archive) = deploy.spec.assets {
-                self.parts.assets.check(archive).await?;
+                self.deps.assets.check(archive).await?;
             }
-            if let Some(pictures) = &self.parts.pictures {
+            if let Some(pictures) = &self.deps.pictures {
                 let checked = pictures.check(&deploy.name, &deploy.spec).await;
                 checked.map_err(|error| ApiError::new(error.code, error.to_string()))?;
             }
@@ -110,7 +110,7 @@ impl Api {
         job: &TrialJob,
         progress: &Progress,
     ) -> Result<bool, ApiError> {
-        let status = self.parts.control.status();
+        let status = self.deps.control.status();
         let workers = order_workers(&status);
         let mut failed: Vec<(&Label, CodedError, Vec<String>)> = Vec::new();
         let mut declined = Vec::new();
@@ -153,7 +153,7 @@ impl Api {
         job: &TrialJob,
         progress: &Progress,
     ) -> Result<Result<TrialReport, TrialDeclined>, ApiError> {
-        let Some(peers) = self.parts.command_peers.as_ref().filter(|_| node.id != status.answered_by) else {
+        let Some(peers) = self.deps.command_peers.as_ref().filter(|_| node.id != status.answered_by) else {
             return self.try_version(job, true, progress).await.map(Ok);
         };
         // The worker fetches the code from the voters.
@@ -175,8 +175,8 @@ impl Api {
         let TrialJob { function, spec, .. } = job;
         let runtime = self.runtime(spec.runtime)?;
         let download = async {
-            let path = self.parts.artifacts.open(spec.artifact).await?;
-            Ok::<_, ApiError>((path, open_further_artifacts(&*self.parts.artifacts, spec).await?))
+            let path = self.deps.artifacts.open(spec.artifact).await?;
+            Ok::<_, ApiError>((path, open_further_artifacts(&*self.deps.artifacts, spec).await?))
         };
         let (path, files) =
             timeout(self.config.prepare_timeout, download).await.map_err(|_| self.took_too_long())??;
@@ -184,7 +184,7 @@ impl Api {
         let newest = catalog.functions.get(function).map_or(VersionNumber(0), |known| known.latest.number);
         let mut secrets = Vec::new();
         if is_started {
-            let opened = open_function_secrets(&self.parts.vault, &catalog, function, spec);
+            let opened = open_function_secrets(&self.deps.vault, &catalog, function, spec);
             secrets = opened.map_err(|why| ApiError::new(Code::Unavailable, why))?;
         }
 

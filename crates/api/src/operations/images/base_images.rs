@@ -55,7 +55,7 @@ impl Api {
     pub(super) async fn read_node_version(&self, name: &str) -> Option<String> {
         let mut known = self.archived_images.lock(name).await;
         let image = self.fetch_base_image(name, &mut known).await.ok()?;
-        let config = tokio::fs::read(self.parts.artifacts.open(image.config).await.ok()?).await.ok()?;
+        let config = tokio::fs::read(self.deps.artifacts.open(image.config).await.ok()?).await.ok()?;
         ImageConfig::parse(&config).ok()?.variable("NODE_VERSION").map(str::to_owned)
     }
 
@@ -88,7 +88,7 @@ impl Api {
 
     async fn has_all_parts(&self, image: &ImageRef) -> bool {
         for artifact in image.artifacts().collect::<Vec<_>>() {
-            if self.parts.artifacts.local_size(artifact.digest).await != Some(artifact.size) {
+            if self.deps.artifacts.local_size(artifact.digest).await != Some(artifact.size) {
                 return false;
             }
         }
@@ -98,7 +98,7 @@ impl Api {
     async fn read_python(&self, image: &ImageRef, runtime: ManagedRuntime) -> Result<PythonPlatform, ApiError> {
         let mut layers = Vec::new();
         for layer in &image.layers {
-            layers.push(self.parts.artifacts.open(*layer).await?);
+            layers.push(self.deps.artifacts.open(*layer).await?);
         }
         let read = tokio::task::spawn_blocking(move || {
             let mut python = PythonImage::default();

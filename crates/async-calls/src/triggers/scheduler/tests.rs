@@ -77,7 +77,7 @@ impl Bench {
     }
 
     async fn commit(&self, command: Command) {
-        let proposal = Proposal { request: RequestId::new(), at_ms: self.queue.parts.clock.now_ms(), command };
+        let proposal = Proposal { request: RequestId::new(), at_ms: self.queue.deps.clock.now_ms(), command };
         self.catalog.commit(proposal, Duration::from_secs(1)).await.unwrap().accepted().unwrap();
     }
 

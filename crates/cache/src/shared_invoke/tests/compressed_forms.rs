@@ -48,7 +48,7 @@ async fn each_client_gets_its_form_of_the_current_reply() {
     assert_eq!(fetch_settled(&shared, &gzip).await, "gzip reply 2");
 
     let selection = PurgeSelection { urls: vec!["/x".into()], ..PurgeSelection::default() };
-    shared.context.parts.purges.purge(&"default".parse().unwrap(), selection).await.unwrap();
+    shared.context.deps.purges.purge(&"default".parse().unwrap(), selection).await.unwrap();
     assert_eq!(fetch_settled(&shared, &gzip).await, "gzip reply 3");
 }
 

@@ -82,9 +82,9 @@ async fn a_leader_that_does_not_read_leaves_the_budget_to_other_replies() {
 async fn a_reply_that_is_too_large_is_named_in_the_log_of_its_function() {
     for length in [Some(6), None] {
         let (function, mut bodies) = streaming(&[("cache-control", "max-age=60")], length);
-        let lines = Arc::<Mutex<Vec<String>>>::default();
+        let lines = Arc::<parking_lot::Mutex<Vec<String>>>::default();
         let written = Arc::clone(&lines);
-        let parts = CacheParts { log: Arc::new(move |_, text| written.lock().push(text.to_owned())), ..parts() };
+        let parts = CacheDependencies { log: Arc::new(move |_, text| written.lock().push(text.to_owned())), ..parts() };
         let shared = CachingInvoke::new(Config::default(), parts, function, SharingScope::Gateway);
 
         let leader = spawn_call(&shared, call(&SharingOptions { largest: 4, ..cached() }, &[]));

@@ -17,7 +17,7 @@ const SELECTIONS: [&str; 4] = [
 
 async fn purge_in(shared: &CachingInvoke, namespace: &str, json: &str) {
     let selection = PurgeSelection::from_json(json.as_bytes()).unwrap();
-    shared.context.parts.purges.purge(&namespace.parse().unwrap(), selection).await.unwrap();
+    shared.context.deps.purges.purge(&namespace.parse().unwrap(), selection).await.unwrap();
 }
 
 async fn purge(shared: &CachingInvoke, json: &str) {

@@ -105,7 +105,7 @@ impl Site {
         let peers = workers.clone();
         let store = FakeStore::new();
         let view = watch::Sender::new(view(1..=*ids.end()));
-        let parts = RouterParts {
+        let parts = RouterDependencies {
             me: NodeId(1),
             local: is_local.then(|| LocalWorker { invoke: workers[0].clone(), load: Arc::new(idle) }),
             peers: Arc::new(move |id: NodeId| {

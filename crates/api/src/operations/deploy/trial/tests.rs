@@ -58,7 +58,7 @@ async fn deploy_through(roles: &str, workers: Vec<Trial>) -> Result<Vec<String>,
     let parts = ApiDependencies {
         runtimes: vec![Arc::new(NoInterpreter)],
         command_peers: Some(Arc::new(Workers(workers))),
-        ..ApiDependencies::clone(&bench.api.parts)
+        ..ApiDependencies::clone(&bench.api.deps)
     };
 
     let name = FunctionName::new("shop".parse().unwrap(), "web".parse().unwrap());

@@ -18,7 +18,7 @@ type FunctionLog = dyn Fn(&CallTarget, &str) + Send + Sync;
 
 /// The parts of a node that its caches of routes use.
 #[derive(Clone)]
-pub struct CacheParts {
+pub struct CacheDependencies {
     /// The node's purges.
     pub purges: Arc<Purges>,
     /// Does what the filter `compress` does to a response.
@@ -36,7 +36,7 @@ impl CacheContext {
             "the response for {path} is too large to be cached or shared: the limit is {largest}. Raise `largest` in \
              the route's filter, or make the response smaller"
         );
-        (self.parts.log)(&call.target, &text);
+        (self.deps.log)(&call.target, &text);
 
         if self.too_large_log.admit().is_some() {
             warn!(function = %call.target.function, path, %largest, "response too large to be cached or shared");
