@@ -13,7 +13,7 @@ use crate::{
     RaftGroup, StateMachine,
     raft_types::{Fatal, LogId},
     replica_progress::disk_time,
-    shrink_detector::{ReclaimStep, ShrinkDetector},
+    shrink_detector::{ReclaimStep, ShrinkDetector, TableIndexes},
 };
 
 /// This fraction of the limit stays in the log, for followers that are slightly late.
@@ -45,7 +45,9 @@ impl<S: StateMachine> RaftGroup<S> {
         self.progress.compaction.observe(file_bytes, || disk_time(file_bytes.unwrap_or_default()));
 
         let state_bytes = S::estimated_bytes(&self.view.borrow());
-        match detector.observe(state_bytes, Instant::now()) {
+        let flushed = index_of(self.raft.metrics().borrow_watched().snapshot).unwrap_or_default();
+        let indexes = TableIndexes { applied: self.applied_index(), flushed };
+        match detector.observe(state_bytes, indexes, Instant::now()) {
             Some(ReclaimStep::Flush) => self.raft.trigger().snapshot().await?,
             Some(ReclaimStep::Compact) => files.start_compaction(),
             None => {}

@@ -28,33 +28,57 @@ pub(crate) struct ShrinkDetector {
     /// The same since the last check.
     recent_peak_bytes: u64,
     checked_at: Option<Instant>,
-    has_flushed: bool,
+    stage: ReclaimStage,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ReclaimStage {
+    Watching,
+    /// Until the table has this log index. A flush can wait for long, and is dropped if another one is running.
+    Flushing(u64),
+    Flushed,
+}
+
+/// The last log index in the state, and the last one in the table on disk.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TableIndexes {
+    pub(crate) applied: u64,
+    pub(crate) flushed: u64,
 }
 
 impl ShrinkDetector {
     /// `file_bytes` is the table's size on disk. It stands in for the peak that an earlier process has seen.
     pub(crate) const fn new(file_bytes: u64) -> Self {
-        Self { peak_bytes: file_bytes, recent_peak_bytes: 0, checked_at: None, has_flushed: false }
+        Self { peak_bytes: file_bytes, recent_peak_bytes: 0, checked_at: None, stage: ReclaimStage::Watching }
     }
 
     /// `bytes` is the current size of the state.
-    pub(crate) fn observe(&mut self, bytes: u64, now: Instant) -> Option<ReclaimStep> {
+    pub(crate) fn observe(&mut self, bytes: u64, indexes: TableIndexes, now: Instant) -> Option<ReclaimStep> {
         self.peak_bytes = self.peak_bytes.max(bytes);
         self.recent_peak_bytes = self.recent_peak_bytes.max(bytes);
+        if matches!(self.stage, ReclaimStage::Flushing(index) if indexes.flushed >= index) {
+            self.stage = ReclaimStage::Flushed;
+            self.checked_at = Some(now);
+        }
         if self.checked_at.is_some_and(|checked_at| now - checked_at < CHECK_INTERVAL) {
             return None;
         }
         self.checked_at = Some(now);
 
         let is_settled = mem::replace(&mut self.recent_peak_bytes, bytes) - bytes <= MAX_SETTLED_BYTES;
-        if mem::take(&mut self.has_flushed) {
-            return Some(ReclaimStep::Compact);
+        match self.stage {
+            ReclaimStage::Watching => {}
+            ReclaimStage::Flushing(_) => return Some(ReclaimStep::Flush),
+            ReclaimStage::Flushed => {
+                self.stage = ReclaimStage::Watching;
+                return Some(ReclaimStep::Compact);
+            }
         }
         if !is_settled || self.peak_bytes - bytes < MIN_FREED_BYTES.max(self.peak_bytes / FREED_FRACTION) {
             return None;
         }
         self.peak_bytes = bytes;
-        self.has_flushed = true;
+        self.stage = ReclaimStage::Flushing(indexes.applied);
         Some(ReclaimStep::Flush)
     }
 }
@@ -63,14 +87,33 @@ impl ShrinkDetector {
 mod tests {
     use super::{ReclaimStep::*, *};
 
-    /// The steps for one size in MiB at each check, with the number of the check.
-    fn steps(sizes: &[u64]) -> Vec<(u32, ReclaimStep)> {
+    /// The steps for one size in MiB at each check, with the number of the check. Flushes end at once from the check
+    /// `flushes_from` on, and never before it.
+    fn steps_with_late_flush(sizes: &[u64], flushes_from: u32) -> Vec<(u32, ReclaimStep)> {
         let mut detector = ShrinkDetector::new(0);
         let start = Instant::now();
+        let mut indexes = TableIndexes { applied: 0, flushed: 0 };
         let observe = |(check, mib): (u32, &u64)| {
-            detector.observe(mib << 20, start + CHECK_INTERVAL * check).map(|step| (check, step))
+            let now = start + CHECK_INTERVAL * check;
+            indexes.applied += 1;
+            let step = detector.observe(mib << 20, indexes, now)?;
+            if step == Flush && check >= flushes_from {
+                indexes.flushed = indexes.applied;
+                assert_eq!(detector.observe(mib << 20, indexes, now), None);
+            }
+            Some((check, step))
         };
         (0..).zip(sizes).filter_map(observe).collect()
+    }
+
+    fn steps(sizes: &[u64]) -> Vec<(u32, ReclaimStep)> {
+        steps_with_late_flush(sizes, 0)
+    }
+
+    #[test]
+    fn the_compaction_waits_for_a_late_flush() {
+        let steps = steps_with_late_flush(&[200, 0, 0, 0, 0, 0, 0], 4);
+        assert_eq!(steps, [(2, Flush), (3, Flush), (4, Flush), (5, Compact)]);
     }
 
     #[test]
