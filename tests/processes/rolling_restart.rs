@@ -1,12 +1,6 @@
 //! A rolling restart fails no call.
 
-use onrush_tests::{
-    Cluster,
-    balanced_load::BalancedLoad,
-    cluster::{TIMEOUT, WITHOUT_LOAD_SHEDDING},
-    load::summary,
-    wait,
-};
+use onrush_tests::{Cluster, balanced_load::BalancedLoad, cluster::TIMEOUT, load::summary, wait};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -19,7 +13,7 @@ fn is_complete(status: &Value) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_under_load_fails_no_call() {
-    let mut cluster = Cluster::start_with(EXE, 3, WITHOUT_LOAD_SHEDDING).await;
+    let mut cluster = Cluster::start(EXE, 3).await;
     cluster.deploy(0, "hello", "hello", &[]).await;
     cluster.status_until(0, "three voters", TIMEOUT, is_complete).await;
     let gateways: Vec<_> = cluster.members.iter().map(onrush_tests::Member::gateway).collect();

@@ -8,12 +8,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use onrush_tests::{
-    Cluster, Member,
-    balanced_load::BalancedLoad,
-    cluster::{TIMEOUT, WITHOUT_LOAD_SHEDDING},
-    guests,
-    load::summary,
-    process, wait,
+    Cluster, Member, balanced_load::BalancedLoad, cluster::TIMEOUT, guests, load::summary, process, wait,
 };
 use onrush_types::ClusterVersion;
 use reqwest::Method;
@@ -65,7 +60,7 @@ impl OnrushVersion {
     fn install(&self, member: &mut Member) {
         member.exe = Some(self.exe.clone());
         member.config = member.dir().with_extension("toml");
-        std::fs::write(&member.config, format!("{WITHOUT_LOAD_SHEDDING}{}", self.settings)).expect("a settings file");
+        std::fs::write(&member.config, &self.settings).expect("a settings file");
     }
 }
 
