@@ -79,13 +79,22 @@ pub(crate) struct RenderRequest<'r> {
     pub(crate) may_move: bool,
 }
 
+pub(crate) enum RenderedOutput {
+    Made {
+        media_type: String,
+        content: Bytes,
+    },
+    /// The input is a master with too few pixels for this output.
+    NeedsSource,
+    Refused(Refusal),
+}
+
 pub(crate) struct Rendered {
     /// Format and size of the original, as JSON.
     pub(crate) info: Bytes,
     /// Whether the pixels of an original were decoded.
     pub(crate) is_decoded: bool,
-    /// The media type and content of each output.
-    pub(crate) outputs: Vec<Result<(String, Bytes), Refusal>>,
+    pub(crate) outputs: Vec<RenderedOutput>,
     pub(crate) master: Option<Bytes>,
 }
 
@@ -162,8 +171,11 @@ fn read_reply(mut reply: Bytes) -> Option<Rendered> {
     for output in head.outputs {
         outputs.push(match output {
             // A copy, or a small result in a cache would keep the whole reply in memory.
-            OutputHead::Made { media_type, length } => Ok((media_type, Bytes::copy_from_slice(&take(length)?))),
-            OutputHead::Refused { error } => Err(error),
+            OutputHead::Made { media_type, length } => {
+                RenderedOutput::Made { media_type, content: Bytes::copy_from_slice(&take(length)?) }
+            }
+            OutputHead::Refused { error } if error.code == "needs_source" => RenderedOutput::NeedsSource,
+            OutputHead::Refused { error } => RenderedOutput::Refused(error),
         });
     }
     let master = head.master.and_then(take);

@@ -31,7 +31,7 @@ use crate::{
     error::{PictureError, Refusal, internal},
     field_hash::hash_fields,
     fonts::{FontLibrary, Fonts},
-    job::{BUILT_IN, Job, Picture, write_outcome},
+    job::{BUILT_IN, Job, JobOutcome, write_outcome},
     source::SourceReader,
     store::{ResultStore, SourceKey, Variant},
 };
@@ -104,8 +104,7 @@ impl PictureHost {
         }
     }
 
-    /// `None` if the job must be sent again with its source.
-    async fn find(&self, target: CallTarget, request: Request<Body>) -> Result<Option<Picture>, PictureError> {
+    async fn find(&self, target: CallTarget, request: Request<Body>) -> Result<JobOutcome, PictureError> {
         let CallTarget { function, fallback, .. } = target;
         let HostDependencies { store, fonts, reader, .. } = &self.0.deps;
         let (head, body) = request.into_parts();
@@ -121,7 +120,7 @@ impl PictureHost {
         let source = SourceKey { function, digest };
         let variant = Variant::of(job.output.as_ref());
         if let Some(picture) = store.get(&source.file(variant)).await {
-            return Ok(Some(picture));
+            return Ok(JobOutcome::Made(picture));
         }
 
         let (reply, outcome) = oneshot::channel();

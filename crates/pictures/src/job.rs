@@ -87,25 +87,33 @@ pub(crate) fn built_in_call(function: FunctionName, request: Request<Body>, dead
     Invocation { id: InvocationId::new(), target, deadline, attempt: 1, sharing: None, event: None, request }
 }
 
-/// The owner's response. `None` asks for the source.
-pub(crate) fn write_outcome(picture: Option<Picture>) -> Result<Response<Body>, InvokeError> {
-    let response = match picture {
-        Some(Picture { media_type, tag, content }) => {
+/// The answer of a source's owner to a job.
+#[derive(Debug, Clone)]
+pub(crate) enum JobOutcome {
+    Made(Picture),
+    /// The job must be sent again with its source.
+    NeedsSource,
+}
+
+/// The owner's response.
+pub(crate) fn write_outcome(outcome: JobOutcome) -> Result<Response<Body>, InvokeError> {
+    let response = match outcome {
+        JobOutcome::Made(Picture { media_type, tag, content }) => {
             Response::builder().header(CONTENT_TYPE, media_type).header(ETAG, tag).body(Body::whole(content))
         }
-        None => Response::builder().status(StatusCode::CONFLICT).body(Body::empty()),
+        JobOutcome::NeedsSource => Response::builder().status(StatusCode::CONFLICT).body(Body::empty()),
     };
     response.map_err(internal)
 }
 
 /// Reads the response of [`write_outcome`], or a refusal.
-pub(crate) async fn read_outcome(response: Response<Body>) -> Result<Option<Picture>, PictureError> {
+pub(crate) async fn read_outcome(response: Response<Body>) -> Result<JobOutcome, PictureError> {
     let (head, body) = response.into_parts();
     let content = body.collect(MAX_RESULT_BYTES).await.map_err(InvokeError::from)?;
     let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
     match head.status {
-        StatusCode::OK => Ok(Some(Picture { media_type: text(CONTENT_TYPE), tag: text(ETAG), content })),
-        StatusCode::CONFLICT => Ok(None),
+        StatusCode::OK => Ok(JobOutcome::Made(Picture { media_type: text(CONTENT_TYPE), tag: text(ETAG), content })),
+        StatusCode::CONFLICT => Ok(JobOutcome::NeedsSource),
         status => Err(Refusal::read(status, &content)?.into()),
     }
 }

@@ -26,7 +26,7 @@ use crate::{
     error::{PictureError, Refusal, internal},
     field_hash::hash_fields,
     fonts::{FontLibrary, FontList},
-    job::{Job, Picture, read_outcome},
+    job::{Job, JobOutcome, Picture, read_outcome},
     metrics::RequestMetrics,
     options::{Options, Output},
     source::{SourceId, SourceReader},
@@ -165,14 +165,17 @@ impl PictureService {
         let work = async {
             let eager = content.clone().filter(|content| content.len() <= MAX_EAGER_BYTES);
             let mut outcome = self.send(function, &job, eager.unwrap_or_default()).await;
-            if matches!(outcome, Ok(None)) {
+            if matches!(outcome, Ok(JobOutcome::NeedsSource)) {
                 let content = match content {
                     Some(content) => content,
                     None => read_source.await?,
                 };
                 outcome = self.send(function, &job, content).await;
             }
-            let outcome = outcome.and_then(|picture| Ok(picture.ok_or_else(|| internal("the source was not taken"))?));
+            let outcome = outcome.and_then(|outcome| match outcome {
+                JobOutcome::Made(picture) => Ok(picture),
+                JobOutcome::NeedsSource => Err(internal("the source was not taken").into()),
+            });
             if let Ok(picture) = &outcome {
                 self.results.insert(key, (picture.clone(), mark));
             }
@@ -182,7 +185,7 @@ impl PictureService {
     }
 
     /// Repeats a job whose owner was lost, which is harmless. It has a deadline of its own, because requests share it.
-    async fn send(&self, function: &FunctionName, job: &Job, source: Bytes) -> Result<Option<Picture>, PictureError> {
+    async fn send(&self, function: &FunctionName, job: &Job, source: Bytes) -> Result<JobOutcome, PictureError> {
         let deadline = Deadline::after(component::TIMEOUT);
         let attempt = || async {
             let call = job.to_call(function, source.clone(), deadline)?;

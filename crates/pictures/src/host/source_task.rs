@@ -21,10 +21,10 @@ use tokio::{
 
 use super::{HostState, render_queue::MAX_WAIT};
 use crate::{
-    component::{RenderRequest, Rendered},
+    component::{RenderRequest, Rendered, RenderedOutput},
     error::{PictureError, Refusal},
     fonts::Fonts,
-    job::{Job, Picture},
+    job::{Job, JobOutcome, Picture},
     metrics::{count_decode, count_results},
     store::{SourceKey, Variant},
 };
@@ -42,8 +42,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(10);
 /// How long one request has for sending the original, before the next is asked.
 const UPLOAD_TIME: Duration = Duration::from_secs(1);
 
-/// `None` asks for the original.
-type Outcome = Result<Option<Picture>, PictureError>;
+type Outcome = Result<JobOutcome, PictureError>;
 
 /// A request for a result that is not stored.
 pub(super) struct Waiter {
@@ -187,7 +186,7 @@ impl SourceTask {
 
     async fn find_known(&self, variant: Variant) -> Option<Outcome> {
         if let Some(picture) = self.host.deps.store.get(&self.source.file(variant)).await {
-            return Some(Ok(Some(picture)));
+            return Some(Ok(JobOutcome::Made(picture)));
         }
         let refusal = |variant| self.host.refusals.get(&(self.source.clone(), variant));
         refusal(None).or_else(|| refusal(Some(variant))).map(|refusal| Err(refusal.into()))
@@ -195,7 +194,7 @@ impl SourceTask {
 
     async fn ask_for_original(&mut self) {
         let Some(first) = self.waiters.pop_front() else { return };
-        first.reply.send(Ok(None)).ok();
+        first.reply.send(Ok(JobOutcome::NeedsSource)).ok();
         let latest = Instant::now() + UPLOAD_TIME;
         while self.original.is_none()
             && let Ok(Some(waiter)) = timeout_at(latest, self.inbox.recv()).await
@@ -229,7 +228,7 @@ impl SourceTask {
 
     async fn finish(&mut self, rendered: Rendered, input: Input, batch: Batch, mark: &PurgeMark) {
         let namespace = &self.source.function.namespace;
-        let made = rendered.outputs.iter().flatten().count();
+        let made = rendered.outputs.iter().filter(|output| matches!(output, RenderedOutput::Made { .. })).count();
         count_results(namespace, made);
         if rendered.is_decoded {
             let is_svg = batch.iter().any(|(_, job)| job.source.is_svg);
@@ -240,17 +239,20 @@ impl SourceTask {
 
         let mut outputs = rendered.outputs.into_iter();
         for (variant, job) in &batch {
-            let info = || Ok(("application/json".to_owned(), rendered.info.clone()));
+            let info =
+                || RenderedOutput::Made { media_type: "application/json".to_owned(), content: rendered.info.clone() };
             let outcome = match job.output.as_ref().and_then(|_| outputs.next()).unwrap_or_else(info) {
-                Ok((media_type, content)) => Ok(Some(self.keep(*variant, media_type, content, &job.subject).await)),
-                Err(refusal) if input == Input::Master && refusal.code == "needs_source" => {
+                RenderedOutput::Made { media_type, content } => {
+                    Ok(JobOutcome::Made(self.keep(*variant, media_type, content, &job.subject).await))
+                }
+                RenderedOutput::NeedsSource if input == Input::Master => {
                     self.beyond_master.insert(*variant);
                     continue;
                 }
-                Err(refusal) if refusal.code == "needs_source" => {
+                RenderedOutput::NeedsSource => {
                     Err(Refusal::not_a_picture("the source is in an internal format").into())
                 }
-                Err(refusal) => {
+                RenderedOutput::Refused(refusal) => {
                     self.host.refusals.insert((self.source.clone(), Some(*variant)), refusal.clone());
                     Err(refusal.into())
                 }
