@@ -16,6 +16,8 @@ readonly MIN_RUST=1.100
 source "$root/scripts/lib/build.sh"
 # shellcheck source=scripts/lib/packages.sh
 source "$root/scripts/lib/packages.sh"
+# shellcheck source=scripts/lib/rocksdb.sh
+source "$root/scripts/lib/rocksdb.sh"
 # shellcheck source=scripts/lib/tools.sh
 source "$root/scripts/lib/tools.sh"
 
@@ -111,8 +113,8 @@ check_rust() {
     die "Rust $have is too old, $MIN_RUST or newer is needed: run 'rustup update stable'"
 }
 
-# setup_host [PACKAGE...]: checks the Rust version, and installs what a build needs together with these packages.
-setup_host() {
+# setup_tools [PACKAGE...]: checks the Rust version, and installs what a build needs together with these packages.
+setup_tools() {
   check_rust
   if [[ -v RUSTFLAGS ]]; then
     say "ignoring RUSTFLAGS, which would replace the flags in .cargo/config.toml"
@@ -120,6 +122,9 @@ setup_host() {
   fi
   need_packages "to build and run Onrush" libclang-dev g++ make pkg-config "$@"
 }
+
+# setup_host [PACKAGE...]: the same, and provides RocksDB.
+setup_host() { setup_tools "$@"; use_rocksdb; }
 
 setup_lints() {
   local component
@@ -145,7 +150,7 @@ demo() {
 }
 
 fmt() { setup_lints; cargo fmt --all; }
-guests() { setup_host; setup_guests; "$root/examples/build.sh" "$@"; }
+guests() { setup_tools; setup_guests; "$root/examples/build.sh" "$@"; }
 release() {
   [[ " $* " =~ \ (--binary|--check|--help|-h)\  ]] || setup_host
   exec "$root/scripts/release.sh" "$@"
@@ -160,7 +165,7 @@ lint() {
 }
 
 bench() {
-  setup_host
+  if [[ " $* " =~ \ (--binary|--help|-h)\  || ! ${1:-} =~ ^(run|all)$ ]]; then setup_tools; else setup_host; fi
   case ${1:-list} in
     run | all)
       need_packages "to generate load, pin processes to cores and run the compared systems" \
@@ -182,7 +187,7 @@ bench() {
 }
 
 sim() {
-  setup_host
+  setup_tools
   exec nice -n 10 cargo run -p onrush-balancer-sim -- all --out "$target/simulation" "$@"
 }
 
@@ -214,7 +219,12 @@ chaos() {
   local mode=${1:-seeds}
   (($#)) && shift
   [[ $mode != nodes || ${1:-} != links ]] || mode="nodes links"
-  setup_host
+  # These scenarios build nothing if they are given a binary.
+  if [[ $mode =~ ^(nodes\ links|routes|crowd|database|disks|memory)$ && " $* " =~ \ (--binary|--help|-h)\  ]]; then
+    setup_tools
+  else
+    setup_host
+  fi
   case $mode in
     # The optimised build takes minutes, but each seed then a third of the time.
     seeds) exec cargo run --quiet --locked --profile seeds -p onrush-dst -- seeds "$@" ;;
@@ -301,7 +311,7 @@ chaos() {
 }
 
 setup() {
-  setup_host
+  setup_tools
   if command -v dpkg-query >/dev/null; then say "everything for a build is installed"; fi
 }
 

@@ -124,7 +124,7 @@ jpeg_size() {
 }
 
 if [[ -z $bin ]]; then
-  say "building onrush; the first build compiles RocksDB and wasmtime, which takes longest"
+  say "building onrush; the first build takes long"
   # The dev profile: guests are as fast as in a release build, since Cranelift compiles them. Cargo shows the progress.
   build_binaries onrush
   bin=$target/debug/onrush
