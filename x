@@ -30,12 +30,14 @@ help() {
 
   demo [--once]     start a cluster of three nodes on loopback, share a poster, run until Ctrl-C
                     (--once: stop by itself; the exit code is 0 if all checks passed)
+  install [--root DIR]
+                    build the optimised binary, and install it into DIR/bin (default: ~/.cargo/bin)
   test              all checks of CI: format, lints, tests, documentation, Docker Compose
   test CRATE [FILTER]
                     only the tests of this crate, with the same build (FILTER: those whose name contains it)
   bench [list | run ROW... | all | report] [--quick] [--binary FILE] [--beside FILE]
                     benchmarks against comparable systems; report writes docs/internals/benchmarks.md
-                    (measures the build of `cargo install`, or --binary FILE; --beside: against another build, in turns)
+                    (measures the build of `./x install`, or --binary FILE; --beside: against another build, in turns)
   bench save-to-served ONRUSH [TEMPLATE...]
                     the time from saving a file to the new reply under `onrush up --watch`, for each template
   bench bursts ONRUSH [CASE...] [--beside FILE]
@@ -147,6 +149,18 @@ setup_guests() {
 demo() {
   [[ " $* " =~ \ (--help|-h)\  ]] || setup_host curl ca-certificates
   exec "$root/scripts/demo.sh" "$@"
+}
+
+# Not `install`, which would hide the command of that name.
+install_binary() {
+  local options=()
+  [[ ${1:-} != --root=* ]] || set -- --root "${1#*=}" "${@:2}"
+  if (($#)); then
+    [[ $# == 2 && $1 == --root && -n $2 ]] || die "usage: ./x install [--root DIR]"
+    options=(--root "$(cd "$caller_directory" && realpath -m -- "${2/#\~\//$HOME/}")")
+  fi
+  setup_host
+  exec cargo install --locked --path bin/onrush "${options[@]}"
 }
 
 fmt() { setup_lints; cargo fmt --all; }
@@ -354,6 +368,7 @@ if [[ -n ${http_proxy:-}${HTTP_PROXY:-}${https_proxy:-}${HTTPS_PROXY:-}${all_pro
 fi
 case $verb in
   test) run_test "$@" ;;
+  install) install_binary "$@" ;;
   demo | bench | sim | chaos | isolation | fuzz | mutants | wpt) "$verb" "$@" ;;
   help | fmt | lint | guests | release | setup) "$verb" "$@" ;;
   -h | --help) help ;;
