@@ -39,7 +39,7 @@ pub struct Config {
     pub max_log_readers: usize,
     /// Maximum number of concurrent readers of [live numbers](docs/operate/monitoring.md#live-numbers).
     pub max_stats_readers: usize,
-    /// Maximum number of existing log lines per node in one response.
+    /// Maximum number of existing lines per node at the start of a followed log, and in a response with the audit log.
     pub max_log_tail: u32,
     /// How long an upload may stall before it is cancelled.
     #[serde(with = "humantime_serde")]

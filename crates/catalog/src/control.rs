@@ -91,7 +91,7 @@ pub struct KeyRotation {
 pub struct LogQuery {
     /// The function.
     pub function: FunctionName,
-    /// Maximum number of existing lines per node; the newest are returned.
+    /// Maximum number of existing lines per node; the newest are returned. [`Self::ALL`] for no limit.
     pub tail: u32,
     /// Keep the stream open for new lines.
     pub follow: bool,
@@ -99,22 +99,28 @@ pub struct LogQuery {
     pub invocation: Option<InvocationId>,
     /// Only lines from this time on, in milliseconds since the epoch.
     pub since_ms: u64,
+    /// Only lines before this time.
+    pub until_ms: Option<u64>,
     /// Only lines that contain this text, or whose call's id ends with it.
     pub grep: String,
 }
 
 impl LogQuery {
+    /// The `tail` that stands for all lines.
+    pub const ALL: u32 = u32::MAX;
+
     /// A shorter end of an id would match other calls by chance.
     const MIN_ID_CHARS: usize = 8;
 
     /// The newest `tail` lines of each node, unfiltered.
     pub const fn newest(function: FunctionName, tail: u32) -> Self {
-        Self { function, tail, follow: false, invocation: None, since_ms: 0, grep: String::new() }
+        Self { function, tail, follow: false, invocation: None, since_ms: 0, until_ms: None, grep: String::new() }
     }
 
     /// Whether a line of the function passes the filters.
     pub fn matches(&self, line: &LogLine) -> bool {
         line.at_ms >= self.since_ms
+            && self.until_ms.is_none_or(|until_ms| line.at_ms < until_ms)
             && (self.invocation.is_none() || line.invocation == self.invocation)
             && (line.text.contains(&self.grep) || line.invocation.is_some_and(|id| self.names_call(id)))
     }
@@ -125,7 +131,7 @@ impl LogQuery {
     }
 }
 
-/// Log lines from all live nodes, as they arrive.
+/// Log lines from all live nodes: in the order of their time or, if they are followed, as they arrive.
 pub type LogLineStream = Pin<Box<dyn Stream<Item = Result<LogLine, CodedError>> + Send>>;
 
 /// Selects lines of the audit log.

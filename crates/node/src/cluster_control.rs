@@ -3,12 +3,17 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures::{Stream, StreamExt, future::join_all, stream::SelectAll};
+use futures::{
+    Stream, StreamExt,
+    future::{join_all, ready},
+    stream::{self, select_all},
+};
 use onrush_catalog::{
     AuditQuery, AuditStream, ClusterHealth, ClusterStatus, HealthAge, KeyRotation, LogLineStream, LogQuery,
     NodeControl, NodeNotReady, Readiness, VersionName,
 };
 use onrush_proto::control::{ControlClient, LocalNode};
+use onrush_system::merge_sorted;
 use onrush_types::{ClusterView, Code, CodedError, FunctionName, FunctionSpec, NodeId, Revision, VersionNumber};
 use tokio::{sync::watch, time::timeout};
 
@@ -21,6 +26,9 @@ use crate::{
 
 /// How long a node may take to begin its reply with log lines.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long it may then search its files for the next line.
+const LINE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct ClusterControl {
     pub(crate) local: Arc<LocalControl>,
@@ -108,13 +116,34 @@ impl NodeControl for ClusterControl {
     }
 
     async fn logs(&self, query: LogQuery) -> Result<LogLineStream, CodedError> {
-        let query = &query;
-        Ok(self.merge_streams(self.local.logs(query), |id| self.peers.logs(id, query)).await)
+        let streams = self.open_streams(self.local.logs(&query), |id| self.peers.logs(id, &query)).await;
+        if query.follow {
+            return Ok(select_all(streams.into_iter().map(|(_, lines)| lines)).boxed());
+        }
+        let streams = streams.into_iter().map(|(id, lines)| end_if_stalled(lines, self.peers.name_of(id)));
+        let lines = merge_sorted(streams.collect(), |line| line.as_ref().map_or(0, |line| line.at_ms));
+        // Nodes of the previous release ignore the end of the period.
+        let until_ms = query.until_ms.unwrap_or(u64::MAX);
+        Ok(lines.filter(move |line| ready(!line.as_ref().is_ok_and(|line| line.at_ms >= until_ms))).boxed())
     }
 
     async fn audit(&self, query: AuditQuery) -> AuditStream {
-        self.merge_streams(self.local.audit(query), |id| self.peers.audit(id, query)).await
+        let streams = self.open_streams(self.local.audit(query), |id| self.peers.audit(id, query)).await;
+        select_all(streams.into_iter().map(|(_, lines)| lines)).boxed()
     }
+}
+
+/// In a merge by time, one node that hangs would hold back the lines of all.
+fn end_if_stalled(lines: LogLineStream, node: String) -> LogLineStream {
+    let lines = stream::unfold(Some((lines, node)), |state| async {
+        let (mut lines, node) = state?;
+        let Ok(line) = timeout(LINE_TIMEOUT, lines.next()).await else {
+            let why = format!("node {node} sent no line for {LINE_TIMEOUT:?}; its further lines are missing");
+            return Some((Err(CodedError { code: Code::DeadlineExceeded, why }), None));
+        };
+        Some((line?, Some((lines, node))))
+    });
+    lines.boxed()
 }
 
 /// Lines of a log, from one node or from several.
@@ -128,14 +157,13 @@ impl ClusterControl {
         view.alive().map(|node| node.id).filter(|id| *id != self.me && !catalog.was_removed(*id)).collect()
     }
 
-    /// Merges this node's lines with those of all other live nodes.
-    async fn merge_streams<T: Send + 'static, F: Future<Output = Result<LineStream<T>, CodedError>>>(
+    /// This node's lines, and those of all other live nodes.
+    async fn open_streams<T: Send + 'static, F: Future<Output = Result<LineStream<T>, CodedError>>>(
         &self,
         local: LineStream<T>,
         request: impl Fn(NodeId) -> F,
-    ) -> LineStream<T> {
-        let mut merged = SelectAll::new();
-        merged.push(local);
+    ) -> Vec<(NodeId, LineStream<T>)> {
+        let mut streams = vec![(self.me, local)];
         let replies = self.other_live_nodes().into_iter().map(|id| {
             let reply = request(id);
             async move { (id, timeout(LOG_TIMEOUT, reply).await) }
@@ -147,9 +175,9 @@ impl ClusterControl {
                 Err(CodedError { code: Code::DeadlineExceeded, why })
             });
             // An error becomes a line, so that readers get the other nodes' lines and learn whose are missing.
-            merged.push(lines.unwrap_or_else(|error| futures::stream::iter([Err(error)]).boxed()));
+            streams.push((id, lines.unwrap_or_else(|error| stream::iter([Err(error)]).boxed())));
         }
-        merged.boxed()
+        streams
     }
 
     fn check_known(&self, node: NodeId) -> Result<(), CodedError> {

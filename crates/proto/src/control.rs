@@ -143,13 +143,14 @@ impl node_control_server::NodeControl for ControlService {
 
     async fn logs(&self, request: Request<wire::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
         check_identity(&request, self.cluster, self.me)?;
-        let wire::LogsRequest { function, tail, follow, invocation, since_ms, grep } = request.into_inner();
+        let wire::LogsRequest { function, tail, follow, invocation, since_ms, until_ms, grep } = request.into_inner();
         let query = LogQuery {
             function: decode_name(function)?,
             tail,
             follow,
             invocation: uuid::Uuid::from_slice(&invocation).ok().map(InvocationId),
             since_ms,
+            until_ms,
             grep,
         };
         let lines = self.node.logs(&query).map(|line| match line {
@@ -375,6 +376,7 @@ impl ControlClient {
             tail: query.tail,
             follow: query.follow,
             since_ms: query.since_ms,
+            until_ms: query.until_ms,
             grep: query.grep.clone(),
             invocation: query.invocation.map(|id| Bytes::copy_from_slice(id.0.as_bytes())).unwrap_or_default(),
         };

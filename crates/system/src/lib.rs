@@ -13,6 +13,7 @@ mod flights; // concurrent callers share one piece of work
 mod gcra_table; // rate limits, with a bounded state for each caller
 mod log_limit; // keeps repeated log lines from filling the disk
 mod memory_limit; // how much memory this process may use
+mod merge_sorted; // merges long streams in little memory
 mod open_files; // the limit of open files; keeps some free for Raft
 mod replace_file; // replaces a file atomically
 mod sync_dir; // makes the names in a directory durable
@@ -31,6 +32,7 @@ pub use self::{
     gcra_table::{GcraTable, RateQuota},
     log_limit::LogLimit,
     memory_limit::{MemoryHeadroom, MemoryLimit},
+    merge_sorted::merge_sorted,
     open_files::{OpenFiles, open_file_limit, raise_open_file_limit},
     replace_file::replace_file,
     sync_dir::sync_dir,

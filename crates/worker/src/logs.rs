@@ -11,7 +11,10 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt, stream};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use onrush_catalog::{LogLineStream, LogQuery};
 use onrush_runtime::GuestLog;
 use onrush_seams::WallClock;
@@ -26,7 +29,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use self::archive::{LogArchive, UnwrittenLines};
+use self::archive::{LogArchive, LogSearch, UnwrittenLines};
 pub use self::files::LogDirectory;
 use crate::config::LogConfig;
 
@@ -104,13 +107,27 @@ impl LogRing {
         spawn_blocking(move || archive.write(ring.clock.now_ms(), || take(&ring))).await.ok();
     }
 
-    /// Up to `limit` lines from the disk that precede the sequence number `before`.
-    async fn read_archive(self: Arc<Self>, query: LogQuery, before: u64, limit: usize) -> Vec<LogLine> {
+    /// The newest `limit` lines on the disk that precede the sequence number `before`. One file is in memory at a time.
+    async fn read_archive(
+        self: Arc<Self>,
+        query: LogQuery,
+        before: u64,
+        limit: Option<usize>,
+    ) -> BoxStream<'static, LogLine> {
         // The lines of a call that has just ended are in memory, and a search of the disk would delay its reply.
         let is_recent_call = query.invocation.is_some() && query.since_ms == 0;
-        let Some(archive) = self.archive.clone().filter(|_| limit > 0 && !is_recent_call) else { return Vec::new() };
+        let Some(archive) = self.archive.clone().filter(|_| limit != Some(0) && !is_recent_call) else {
+            return stream::empty().boxed();
+        };
         self.flush().await;
-        spawn_blocking(move || archive.read(&query, &self.node_name, before, limit)).await.unwrap_or_default()
+        let search = Arc::new(LogSearch { query, node: Arc::clone(&self.node_name), before });
+        let first_pass = Arc::clone(&search);
+        let files = spawn_blocking(move || archive.find_files(&first_pass, limit)).await.unwrap_or_default();
+        let lines = stream::iter(files).then(move |file| {
+            let search = Arc::clone(&search);
+            spawn_blocking(move || search.read(&file))
+        });
+        lines.flat_map(|lines| stream::iter(lines.unwrap_or_default())).boxed()
     }
 
     /// The log that the guests of one version write to.
@@ -131,9 +148,10 @@ impl LogRing {
         let new = query.follow.then(|| state.follow(&query.function, &self.config));
         drop(state);
 
-        let stored = Arc::clone(self).read_archive(query.clone(), first_in_memory, tail - old.len());
+        let limit = (query.tail != LogQuery::ALL).then_some(tail - old.len());
+        let stored = Arc::clone(self).read_archive(query.clone(), first_in_memory, limit);
         let old = stream::iter(old).map(|line| LogLine::clone(&line));
-        let old = stream::once(stored).flat_map(stream::iter).chain(old).map(Ok);
+        let old = stream::once(stored).flatten().chain(old).map(Ok);
         match new {
             None => old.boxed(),
             Some(Err(error)) => old.chain(stream::iter([Err(error)])).boxed(),

@@ -136,10 +136,10 @@ impl Functions for GrpcService {
     type LogsStream = ReplyStream<LogLine>;
 
     async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
-        let LogsRequest { namespace, name, tail, follow, since_ms, grep } = request.into_inner();
+        let LogsRequest { namespace, name, tail, follow, since_ms, until_ms, grep } = request.into_inner();
         let name = parse::function_name(&namespace, &name)?;
         let tail = if tail == 0 { DEFAULT_TAIL } else { tail };
-        let lines = self.0.logs(LogQuery { follow, since_ms, grep, ..LogQuery::newest(name, tail) }).await?;
+        let lines = self.0.logs(LogQuery { follow, since_ms, until_ms, grep, ..LogQuery::newest(name, tail) }).await?;
         let clock = std::sync::Arc::clone(&self.0.deps.clock);
         let line = move |line| convert::log_line(line, clock.now_ms());
         Ok(Response::new(Box::pin(lines.map(move |next| next.map(&line).map_err(Into::into)))))

@@ -1,8 +1,8 @@
 //! Reading the logs of functions.
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream};
 use onrush_catalog::{LogLineStream, LogQuery};
-use onrush_types::{CodedError, FunctionName, InvocationId, LogLine, VersionNumber};
+use onrush_types::{CodedError, FunctionName, InvocationId, LogLine, LogStream, VersionNumber};
 
 use super::{acquire_permit, is_built_in, no_function};
 use crate::{Api, ApiError, Operation};
@@ -19,6 +19,7 @@ impl Api {
     ) -> Result<impl Stream<Item = Result<Result<LogLine, CodedError>, ApiError>> + Send + use<>, ApiError> {
         let function = &query.function;
         self.allow(Some(&function.namespace), Operation::ReadLogs)?;
+        check_period(&query)?;
         let catalog = self.catalog(false).await?;
         // The log of a removed function stays until it expires.
         if !is_built_in(function)
@@ -32,13 +33,33 @@ impl Api {
         // Lines of a removed function are not those of its successor, such as the next preview of that name.
         let predecessor = catalog.retired.get(function).filter(|_| catalog.functions.contains_key(function));
         let former_versions = VersionNumber(1)..=predecessor.map(|retired| retired.version).unwrap_or_default();
-        query.tail = query.tail.min(self.config.max_log_tail);
-        let lines = self.deps.control.logs(query).await?;
+        let notice = self.limit_followed_tail(&mut query);
+        let lines = stream::iter(notice.map(Ok)).chain(self.deps.control.logs(query).await?);
         let lines = lines.filter(move |line| {
             let _held = &permit;
             std::future::ready(!line.as_ref().is_ok_and(|line| former_versions.contains(&line.version)))
         });
         Ok(self.stream_log(lines, Some(&namespace), Operation::ReadLogs))
+    }
+
+    /// New lines would be lost while a long history is sent. Returns the line that tells the reader of the limit.
+    fn limit_followed_tail(&self, query: &mut LogQuery) -> Option<LogLine> {
+        let limit = self.config.max_log_tail;
+        if !query.follow || query.tail <= limit {
+            return None;
+        }
+        query.tail = limit;
+        Some(LogLine {
+            at_ms: query.since_ms,
+            node: self.deps.node.to_string(),
+            function: query.function.clone(),
+            version: VersionNumber::default(),
+            invocation: None,
+            stream: LogStream::Platform,
+            text: format!(
+                "a followed log starts with at most {limit} lines of each node; without following, it has all"
+            ),
+        })
     }
 
     /// Existing log lines of one call from all nodes, at most `tail` per node. Without a permission check.
@@ -50,5 +71,17 @@ impl Api {
     ) -> Result<LogLineStream, ApiError> {
         let query = LogQuery { invocation: Some(invocation), ..LogQuery::newest(function, tail) };
         Ok(self.deps.control.logs(query).await?)
+    }
+}
+
+fn check_period(query: &LogQuery) -> Result<(), ApiError> {
+    match query.until_ms {
+        Some(_) if query.follow => {
+            Err(ApiError::bad_request("a followed log has no end: leave out `until` or `follow`"))
+        }
+        Some(until_ms) if until_ms <= query.since_ms => {
+            Err(ApiError::bad_request("`until` must be later than `since`"))
+        }
+        _ => Ok(()),
     }
 }

@@ -207,7 +207,8 @@ async fn remove_function(
     Ok(Json(Removed { revision: revision.0, routes }))
 }
 
-/// Returns the function's log from all nodes, one JSON document per line.
+/// Returns the function's log from all nodes, one JSON document per line. Unless it is followed, the lines are in the
+/// order of their time.
 #[utoipa::path(
     get, path = "/v1/namespaces/{namespace}/functions/{name}/logs",
     params(LogQuery),
@@ -219,12 +220,14 @@ async fn read_logs(
     QueryParams(query): QueryParams<LogQuery>,
 ) -> Result<Response, ApiError> {
     let name = parse::function_name(&namespace, &name)?;
-    let LogQuery { tail, since_ms, grep, invocation, follow } = query;
+    let LogQuery { tail, since_ms, until_ms, grep, invocation, follow } = query;
     let invocation = invocation.as_deref().map(parse::call_id).transpose()?;
+    let is_period = since_ms > 0 && until_ms.is_some();
+    let tail = tail.unwrap_or(if is_period { onrush_catalog::LogQuery::ALL } else { DEFAULT_TAIL });
     // Without a start, the lines of a call are searched only in memory.
     let since_ms = since_ms.max(u64::from(invocation.is_some()));
-    let newest = onrush_catalog::LogQuery::newest(name, tail.unwrap_or(DEFAULT_TAIL));
-    let lines = api.logs(onrush_catalog::LogQuery { follow, invocation, since_ms, grep, ..newest }).await?;
+    let newest = onrush_catalog::LogQuery::newest(name, tail);
+    let lines = api.logs(onrush_catalog::LogQuery { follow, invocation, since_ms, until_ms, grep, ..newest }).await?;
     let clock = Arc::clone(&api.deps.clock);
     let lines = lines.map(move |line| {
         let mut text = match line {

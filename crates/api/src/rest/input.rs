@@ -93,10 +93,12 @@ pub(super) struct RemoveQuery {
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct LogQuery {
-    /// Number of recent lines.
+    /// Number of recent lines of each node. The default is 100, or all lines with both `since_ms` and `until_ms`.
     pub(super) tail: Option<u32>,
     /// Only lines from this time on, in milliseconds since the epoch.
     pub(super) since_ms: u64,
+    /// Only lines before this time.
+    pub(super) until_ms: Option<u64>,
     /// Only lines that contain this text.
     pub(super) grep: String,
     /// Only lines of the call with this id.

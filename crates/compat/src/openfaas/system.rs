@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use http::{StatusCode, header};
 use onrush_api::{Api, ApiError, frontend::QueryParams};
-use onrush_types::{Code, DEFAULT_NAMESPACE, FunctionName, LogLine};
+use onrush_types::{Code, DEFAULT_NAMESPACE, FunctionName, LogLine, to_millis};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -62,6 +62,7 @@ pub(super) async fn logs(
     let lines = api
         .logs(onrush_catalog::LogQuery {
             follow: query.follow(),
+            since_ms: to_millis(since.duration_since(UNIX_EPOCH).unwrap_or_default()),
             ..onrush_catalog::LogQuery::newest(name.clone(), query.tail())
         })
         .await?;

@@ -56,7 +56,7 @@ async fn faas_cli_manages_a_function_from_its_first_deploy_to_its_removal() {
     let request = Request::get("/system/logs?follow=true&name=thumb&tail=-1").body(Body::empty()).unwrap();
     let logs = bench.api.router().unwrap().oneshot(request).await.unwrap();
     let line = logs.into_body().into_data_stream().next().await.unwrap().unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&line).unwrap()["text"], "tail 10000", "all lines");
+    assert_eq!(serde_json::from_slice::<Value>(&line).unwrap()["text"], "tail 4294967295", "all lines");
 
     let scaled = json!({ "serviceName": "thumb", "replicas": 3, "namespace": "openfaas-fn" });
     assert_eq!(ask(&bench, "POST", "/system/scale-function/thumb", &scaled).await.0, 202);
@@ -199,7 +199,7 @@ async fn logs_are_json_lines_and_can_be_filtered() {
     let (status, line) = ask(&bench, "GET", "/system/logs?name=thumb&tail=3", &Value::Null).await;
     assert_eq!((status, &line["text"]), (200, &json!("tail 3")));
     let (_, line) = ask(&bench, "GET", "/system/logs?name=thumb&tail=-1&follow=false", &Value::Null).await;
-    assert_eq!(line["text"], "tail 10000", "faas-cli asks for all lines in this way");
+    assert_eq!(line["text"], "tail 4294967295", "faas-cli asks for all lines in this way");
     let since = "/system/logs?name=thumb&since=1970-01-01T01:00:00%2B01:00";
     assert_eq!(ask(&bench, "GET", since, &Value::Null).await.1["timestamp"], "1970-01-01T00:00:00.007Z");
     assert_eq!(line["timestamp"], "1970-01-01T00:00:00.007Z");

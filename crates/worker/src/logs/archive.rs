@@ -11,7 +11,7 @@ use tracing::warn;
 
 use super::{
     NumberedLine,
-    files::{LogDirectory, LogFiles},
+    files::{LogDirectory, LogFiles, SegmentFile},
 };
 use crate::{config::LogConfig, metrics};
 
@@ -117,24 +117,50 @@ impl LogArchive {
         });
     }
 
-    /// The newest `limit` lines that match, the oldest first. Lines of this process count only below the sequence
-    /// number `before`.
-    pub(super) fn read(&self, query: &LogQuery, node: &str, before: u64, limit: usize) -> Vec<LogLine> {
-        let mut found = Vec::new();
-        for file in self.with_writer(|writer| writer.files.files_since(&query.function, query.since_ms)) {
-            if found.len() >= limit {
-                break;
-            }
-            // A file may have been deleted meanwhile, and its last line may be partial.
+    /// The files with the newest `limit` lines of a search, the oldest first.
+    pub(super) fn find_files(&self, search: &LogSearch, limit: Option<usize>) -> Vec<SegmentFile> {
+        let mut files = self.with_writer(|writer| writer.files.select_files(&search.query));
+        let Some(mut missing) = limit else { return files };
+        let mut first = files.len();
+        while missing > 0 && first > 0 {
+            first -= 1;
+            let file = &mut files[first];
             let bytes = fs::read(&file.path).unwrap_or_default();
-            let stored = bytes.rsplit(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
-            let older = stored.filter(|line: &StoredLine<'_>| !file.is_own || line.sequence < before);
-            let lines = older.map(|line| line.into_line(&query.function, node)).filter(|line| query.matches(line));
-            let missing = limit - found.len();
-            found.extend(lines.take(missing));
+            let mut unread = bytes.len() + 1;
+            for line in bytes.rsplit(|byte| *byte == b'\n') {
+                unread -= line.len() + 1;
+                missing -= usize::from(search.select(line, file).is_some());
+                if missing == 0 {
+                    break;
+                }
+            }
+            file.start = unread;
         }
-        found.reverse();
-        found
+        files.split_off(first)
+    }
+}
+
+/// Selects lines of files.
+pub(super) struct LogSearch {
+    pub(super) query: LogQuery,
+    pub(super) node: Arc<str>,
+    /// Lines of this process count only below this sequence number. The later ones are in memory.
+    pub(super) before: u64,
+}
+
+impl LogSearch {
+    /// Blocks. The file may have been deleted meanwhile.
+    pub(super) fn read(&self, file: &SegmentFile) -> Vec<LogLine> {
+        let bytes = fs::read(&file.path).unwrap_or_default();
+        let lines = bytes.get(file.start..).unwrap_or_default().split(|byte| *byte == b'\n');
+        lines.filter_map(|line| self.select(line, file)).collect()
+    }
+
+    /// The last line of a file may be partial.
+    fn select(&self, line: &[u8], file: &SegmentFile) -> Option<LogLine> {
+        let stored: StoredLine<'_> = serde_json::from_slice(line).ok()?;
+        let line = (!file.is_own || stored.sequence < self.before).then_some(stored)?;
+        Some(line.into_line(&self.query.function, &self.node)).filter(|line| self.query.matches(line))
     }
 }
 

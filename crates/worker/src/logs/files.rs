@@ -11,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use onrush_catalog::LogQuery;
 use onrush_system::{DiskReserve, DiskSpace};
 use onrush_types::{FunctionName, Label};
 
@@ -71,6 +72,8 @@ pub(super) struct SegmentFile {
     pub(super) path: PathBuf,
     /// Whether this process has written it.
     pub(super) is_own: bool,
+    /// The bytes to skip.
+    pub(super) start: usize,
 }
 
 /// All files of this node.
@@ -138,12 +141,16 @@ impl LogFiles {
         written
     }
 
-    /// The files of a function that may have lines from `since_ms` on, the newest first.
-    pub(super) fn files_since(&self, function: &FunctionName, since_ms: u64) -> Vec<SegmentFile> {
-        let folder = self.folder(function);
-        let segments = self.logs.get(function).into_iter().flatten().rev();
-        let recent = segments.filter(|segment| segment.end_ms() >= since_ms);
-        recent.map(|segment| SegmentFile { path: segment.path(&folder), is_own: segment.is_own }).collect()
+    /// The files that may have lines for a query, the oldest first.
+    pub(super) fn select_files(&self, query: &LogQuery) -> Vec<SegmentFile> {
+        let folder = self.folder(&query.function);
+        let segments = self.logs.get(&query.function).into_iter().flatten();
+        // A file is named after the last line of its first write.
+        let latest_start = query.until_ms.map_or(u64::MAX, |until_ms| until_ms.saturating_add(SEGMENT_SPAN_MS));
+        let selected =
+            segments.filter(|segment| segment.end_ms() >= query.since_ms && segment.started_ms < latest_start);
+        let to_file = |segment: &Segment| SegmentFile { path: segment.path(&folder), is_own: segment.is_own, start: 0 };
+        selected.map(to_file).collect()
     }
 
     /// Deletes what has expired, and then what exceeds the budget. Returns the bytes that went before their time.

@@ -135,6 +135,32 @@ async fn lines_beyond_the_ring_and_of_an_earlier_process_come_from_the_disk_once
 }
 
 #[tokio::test]
+async fn any_period_is_read_from_many_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = LogConfig { lines: 3, disk_bytes: bytesize::ByteSize::mib(1), ..LogConfig::default() };
+    let ring = stored_ring(config, folder.path());
+    let start = SystemClock.now_ms();
+    for number in 0..2_000 {
+        let line =
+            ring.create_line(&function("a"), VersionNumber(1), None, LogStream::Stdout, &format!("line {number}"));
+        ring.state.lock().push(Arc::new(LogLine { at_ms: start + number, ..line }), &ring.config);
+        if number % 250 == 0 {
+            ring.flush().await;
+        }
+    }
+    assert!(std::fs::read_dir(folder.path().join("logs/default/a")).unwrap().count() > 5);
+
+    let period = |tail| {
+        let query =
+            LogQuery { since_ms: start + 7, until_ms: Some(start + 1_500), ..LogQuery::newest(function("a"), tail) };
+        ring.stream(&query).map(|line| line.unwrap().text).collect::<Vec<_>>()
+    };
+    assert_eq!(period(LogQuery::ALL).await, numbered(7..1_500));
+    assert_eq!(period(1_000_000).await, numbered(7..1_500));
+    assert_eq!(period(600).await, numbered(900..1_500));
+}
+
+#[tokio::test]
 async fn a_flood_loses_only_its_own_lines_and_the_log_says_so() {
     let folder = tempfile::tempdir().unwrap();
     let config = LogConfig {
@@ -167,7 +193,7 @@ fn files_expire_by_the_time_in_their_names() {
     let mut files = files::LogFiles::open(directory, &LogConfig::default());
     let left_on = |day| {
         files.enforce_limits(day * DAY_MS);
-        files.files_since(&function("a"), 0).len()
+        files.select_files(&LogQuery::newest(function("a"), 1)).len()
     };
     assert_eq!([8, 9, 13].map(left_on), [2, 1, 0]);
 }
