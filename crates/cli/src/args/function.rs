@@ -315,6 +315,7 @@ Examples:
   onrush logs hello
   onrush logs -f hello --tail 10
   onrush logs web mail --since 12h --grep Traceback
+  onrush logs web --since 2d --until 1d
   onrush logs --env staging       all functions of the manifest
   onrush logs hello -o json       one JSON document per line")]
 pub(crate) struct LogsArgs {
@@ -322,15 +323,18 @@ pub(crate) struct LogsArgs {
     #[arg(value_name = "NAME")]
     pub(crate) names: Vec<String>,
     /// Only lines of this last period, such as 12h, or from this time on, such as 2026-12-17T08:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub(crate) since: Option<SystemTime>,
+    /// Only lines before this time, or older than this period
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "follow")]
+    pub(crate) until: Option<SystemTime>,
     /// Only lines that contain this text, or those of the call with this id
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(crate) grep: Option<String>,
     /// Keep printing new lines
     #[arg(short = 'f', long)]
     pub(crate) follow: bool,
-    /// Maximum number of existing lines per function and node, the newest; 0 for only new ones [default: 100, or 10000
+    /// Maximum number of existing lines per function and node, the newest; 0 for only new ones [default: 100, or all
     /// with --since]
     #[arg(long, value_name = "LINES")]
     pub(crate) tail: Option<u32>,
@@ -338,7 +342,7 @@ pub(crate) struct LogsArgs {
     pub(crate) client: ClientArgs,
 }
 
-fn parse_since(text: &str) -> Result<SystemTime, &'static str> {
+pub(super) fn parse_time(text: &str) -> Result<SystemTime, &'static str> {
     let ago = |period| SystemTime::now().checked_sub(period).unwrap_or(SystemTime::UNIX_EPOCH);
     let time =
         || humantime::parse_rfc3339_weak(text).or_else(|_| humantime::parse_rfc3339_weak(&format!("{text} 00:00:00")));

@@ -11,11 +11,12 @@ use std::{
 use futures::{
     Stream, StreamExt as _, TryStreamExt as _,
     future::ready,
-    stream::{self, BoxStream, SelectAll},
+    stream::{self, BoxStream},
 };
 use onrush_api::views::LogView;
 use onrush_proto::v1::{LogLine, LogsRequest};
-use onrush_types::{Code, FunctionName};
+use onrush_system::merge_sorted;
+use onrush_types::{Code, FunctionName, to_millis};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
@@ -34,11 +35,14 @@ const MERGE_WINDOW: Duration = Duration::from_millis(200);
 
 const DEFAULT_TAIL: u32 = 100;
 
-/// With `--since`: as many lines as nodes send by default.
-const SINCE_TAIL: u32 = 10_000;
+/// With `--since` and `--follow`: as many lines as nodes send by default.
+const FOLLOWED_TAIL: u32 = 10_000;
 
 /// A line shows the end of its call's id, because the start is a time. `--grep` finds it.
 const SHORT_ID_CHARS: usize = 8;
+
+/// The logs of more functions are read one after the other into memory, because a node has few permits for readers.
+const MAX_STREAMED_LOGS: usize = 32;
 
 /// How many logs are requested concurrently.
 const CONCURRENT_REQUESTS: usize = 8;
@@ -55,32 +59,36 @@ struct FunctionLine {
 pub(super) async fn run(context: &CommandContext, args: &LogsArgs) -> Result<(), CliError> {
     let client = context.connect().await?;
     let names = select_functions(context, &client, args).await?;
-    let tail = args.tail.unwrap_or(if args.since.is_some() { SINCE_TAIL } else { DEFAULT_TAIL });
+    let default_tail = match (args.since, args.follow) {
+        (None, _) => DEFAULT_TAIL,
+        (Some(_), true) => FOLLOWED_TAIL,
+        (Some(_), false) => u32::MAX,
+    };
+    let tail = args.tail.unwrap_or(default_tail);
     if args.follow {
         return Box::pin(follow::run(context, client, &names, args, tail)).await;
     }
-    let mut lines = open_logs(context, &client, &names, args, tail).await?;
+    let logs = open_logs(context, &client, &names, args, tail).await?;
     // Only a hint, so an error is ignored.
     let nodes = client.brief_status().await.map(|status| status.nodes).unwrap_or_default();
     nodes.iter().filter(|node| !node.alive).for_each(|node| note_missing_node(&node.name));
 
     let mut counts = HashMap::<(FunctionName, String), u32>::new();
-    let LineBatch { lines, end } = next_batch(&mut lines, None, |line| line.line.at_ms).await;
-    for FunctionLine { function, line } in lines {
+    let mut lines = merge_sorted(logs, |line| line.as_ref().map_or(0, |line| line.line.at_ms)).boxed();
+    while let Some(FunctionLine { function, line }) = lines.try_next().await? {
         *counts.entry((function.clone(), line.node.clone())).or_default() += 1;
         print_line(context.format, function.name.as_str(), &line.into(), args.names.len() != 1)?;
     }
-    end.transpose()?;
 
     if counts.is_empty() && tail > 0 && context.format == OutputFormat::Table {
         let names = output::join_names(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
-        let is_filtered = args.since.is_some() || args.grep.is_some();
+        let is_filtered = args.since.is_some() || args.until.is_some() || args.grep.is_some();
         let hint = if is_filtered { " match" } else { "; the log has what a function prints" };
         output::print_note(format_args!("no log lines of {names}{hint}"));
     }
-    if args.since.is_some() && args.tail.is_none() && counts.values().any(|count| *count >= tail) {
+    if tail > 0 && counts.values().any(|count| *count >= tail) {
         output::print_note(format_args!(
-            "note: only the newest {tail} lines per function and node are shown; add --grep"
+            "note: these are the newest {tail} lines per function and node; --since without --tail shows a whole period"
         ));
     }
     Ok(())
@@ -119,15 +127,28 @@ async fn open_logs(
     names: &[FunctionName],
     args: &LogsArgs,
     tail: u32,
-) -> Result<SelectAll<LineStream>, CliError> {
-    let streams = stream::iter(names).map(|name| open_log(client, name, args, tail)).buffered(CONCURRENT_REQUESTS);
-    let streams = streams.try_collect::<Vec<_>>().await;
-    streams.map(stream::select_all).map_err(|error| explain_namespace(error, context.namespace.as_deref()))
+) -> Result<Vec<LineStream>, CliError> {
+    let open = |name| async move {
+        if args.follow || names.len() == 1 {
+            open_log(client, name, args, tail).await
+        } else if names.len() <= MAX_STREAMED_LOGS {
+            // On one connection, a log that waits for its turn would use up the window of the others.
+            open_log(&context.connect().await?, name, args, tail).await
+        } else {
+            let lines: Vec<_> = open_log(client, name, args, tail).await?.collect().await;
+            Ok(stream::iter(lines).boxed())
+        }
+    };
+    let streams = stream::iter(names).map(open).buffered(CONCURRENT_REQUESTS).try_collect().await;
+    streams.map_err(|error| explain_namespace(error, context.namespace.as_deref()))
+}
+
+/// In milliseconds since the epoch.
+pub(super) fn to_epoch_ms(time: SystemTime) -> u64 {
+    to_millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }
 
 async fn open_log(client: &ApiClient, name: &FunctionName, args: &LogsArgs, tail: u32) -> Result<LineStream, CliError> {
-    let since = args.since.and_then(|since| since.duration_since(SystemTime::UNIX_EPOCH).ok()).unwrap_or_default();
-    let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
     let grep = args.grep.clone().unwrap_or_default();
     let mut new_lines = (tail == 0).then(NewLines::starting_now);
     let request = LogsRequest {
@@ -136,19 +157,15 @@ async fn open_log(client: &ApiClient, name: &FunctionName, args: &LogsArgs, tail
         // 0 is the API's default. `NewLines` removes the one existing line of each node.
         tail: tail.max(1),
         follow: args.follow,
-        since_ms,
+        since_ms: args.since.map_or(0, to_epoch_ms),
+        until_ms: args.until.map(to_epoch_ms),
         grep,
     };
     let lines = client.functions().logs(request).await?.into_inner();
 
     let lines = lines.try_filter(move |line| ready(new_lines.as_mut().is_none_or(|new| new.is_new(line))));
     let function = name.clone();
-    let lines = lines.map_ok(move |line| FunctionLine { function: function.clone(), line });
-    if args.follow {
-        return Ok(lines.boxed());
-    }
-    // Read now, so that the node's permit for this reader is free for the next function.
-    Ok(stream::iter(lines.collect::<Vec<_>>().await).boxed())
+    Ok(lines.map_ok(move |line| FunctionLine { function: function.clone(), line }).boxed())
 }
 
 /// Lines of several nodes, in the order of their time.
@@ -158,11 +175,11 @@ struct LineBatch<T, E> {
     end: Option<Result<(), E>>,
 }
 
-/// The next lines. The nodes' lines arrive interleaved, so they are collected and sorted: without a `window` all of
-/// them, otherwise those that arrive within this time after the first one.
+/// The next lines. The nodes' lines arrive interleaved, so those that arrive within `window` after the first one
+/// are collected and sorted.
 async fn next_batch<T, E>(
     stream: &mut (impl Stream<Item = Result<T, E>> + Unpin),
-    window: Option<Duration>,
+    window: Duration,
     time_of: fn(&T) -> u64,
 ) -> LineBatch<T, E> {
     let mut lines = Vec::new();
@@ -178,7 +195,7 @@ async fn next_batch<T, E>(
             Ok(None) => break Some(Ok(())),
             Err(_) => break None,
         }
-        window_end = window_end.or_else(|| window.map(|window| Instant::now() + window));
+        window_end.get_or_insert_with(|| Instant::now() + window);
     };
     lines.sort_by_key(time_of);
     LineBatch { lines, end }
@@ -192,8 +209,7 @@ struct NewLines {
 
 impl NewLines {
     fn starting_now() -> Self {
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        Self { started_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX), nodes: HashSet::new() }
+        Self { started_ms: to_epoch_ms(SystemTime::now()), nodes: HashSet::new() }
     }
 
     /// Only the first line of a node is compared with this machine's clock, because clocks differ.
@@ -271,7 +287,7 @@ mod tests {
     async fn the_lines_of_all_nodes_are_in_the_order_of_their_time() {
         let lines = [line("a", 1), line("b", 300), line("a", 200), line("b", 400)].map(Ok);
         let failed = lines.into_iter().chain([Err("the node stopped".to_owned())]);
-        let batch = next_batch(&mut stream::iter(failed), None, |line| line.at_ms).await;
+        let batch = next_batch(&mut stream::iter(failed), MERGE_WINDOW, |line| line.at_ms).await;
         assert_eq!(times(&batch), [1, 200, 300, 400]);
         assert_eq!(batch.end, Some(Err("the node stopped".to_owned())), "the lines before it are not lost");
     }
@@ -280,7 +296,7 @@ mod tests {
     async fn followed_lines_are_printed_after_a_moment() {
         let existing = stream::iter([line("a", 2), line("b", 1)].map(Ok));
         let mut lines = Box::pin(existing.chain(stream::pending::<Result<LogLine, String>>()));
-        let batch = next_batch(&mut lines, Some(MERGE_WINDOW), |line| line.at_ms).await;
+        let batch = next_batch(&mut lines, MERGE_WINDOW, |line| line.at_ms).await;
         assert_eq!((times(&batch), batch.end), (vec![1, 2], None));
     }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, stream::select_all};
 use onrush_types::{Code, FunctionName};
 use tokio::time::sleep;
 
@@ -82,7 +82,7 @@ impl LogFollower<'_> {
     async fn print_lines(&mut self, client: &ApiClient, tail: u32) -> Result<(), CliError> {
         // Before the request, so that a node that returns in between counts as a change.
         let nodes = list_nodes(client).await.unwrap_or_default();
-        let lines = open_logs(self.context, client, self.names, self.args, tail).await?;
+        let lines = select_all(open_logs(self.context, client, self.names, self.args, tail).await?);
         let is_first = !std::mem::replace(&mut self.has_connected, true);
         self.positions.values_mut().for_each(LogPosition::reconnect);
         self.report_nodes(&nodes);
@@ -90,7 +90,7 @@ impl LogFollower<'_> {
         let is_incomplete = AtomicBool::new(false);
         let mut lines = pin!(lines.take_until(wait_until_outdated(client, nodes, &is_incomplete)));
         loop {
-            let LineBatch { lines, end } = next_batch(&mut lines, Some(MERGE_WINDOW), |line| line.line.at_ms).await;
+            let LineBatch { lines, end } = next_batch(&mut lines, MERGE_WINDOW, |line| line.line.at_ms).await;
             for FunctionLine { function, line } in lines {
                 if line.node.is_empty() {
                     is_incomplete.store(true, Ordering::Relaxed);
