@@ -209,6 +209,7 @@ fn encode_activity(activity: &CallActivity) -> wire::CallActivity {
         calls: activity.calls,
         failures: activity.failures,
         durations: buckets.iter().take(used).copied().collect(),
+        longest_us: activity.durations.longest_us(),
         last_error_ms: activity.last_error_ms,
     }
 }
@@ -216,6 +217,7 @@ fn encode_activity(activity: &CallActivity) -> wire::CallActivity {
 fn decode_activity(activity: Option<wire::CallActivity>) -> CallActivity {
     let activity = activity.unwrap_or_default();
     let mut durations = Durations::default();
+    durations.raise_longest(activity.longest_us);
     for (bucket, count) in activity.durations.into_iter().enumerate() {
         durations.add_to_bucket(bucket, count);
     }

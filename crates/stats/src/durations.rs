@@ -19,11 +19,14 @@ pub(crate) const BUCKETS: usize = LIMITS_US.len() + 1;
 
 /// The number of durations in each bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Durations([u64; BUCKETS]);
+pub struct Durations {
+    buckets: [u64; BUCKETS],
+    longest_us: u64,
+}
 
 impl Default for Durations {
     fn default() -> Self {
-        Self([0; BUCKETS])
+        Self { buckets: [0; BUCKETS], longest_us: 0 }
     }
 }
 
@@ -31,36 +34,48 @@ impl Durations {
     /// Adds one duration.
     pub(crate) fn record(&mut self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        self.0[LIMITS_US.partition_point(|limit| *limit < micros)] += 1;
+        self.buckets[LIMITS_US.partition_point(|limit| *limit < micros)] += 1;
+        self.raise_longest(micros);
+    }
+
+    /// The longest duration in microseconds; 0 if it is not known.
+    pub const fn longest_us(&self) -> u64 {
+        self.longest_us
+    }
+
+    /// Notes that one of the durations had this many microseconds.
+    pub fn raise_longest(&mut self, micros: u64) {
+        self.longest_us = self.longest_us.max(micros);
     }
 
     /// Adds to the number in a bucket. One that does not exist is ignored: it comes from another build.
     pub fn add_to_bucket(&mut self, bucket: usize, count: u64) {
-        if let Some(own) = self.0.get_mut(bucket) {
+        if let Some(own) = self.buckets.get_mut(bucket) {
             *own = own.saturating_add(count);
         }
     }
 
     /// Adds all durations of another set.
     pub fn add(&mut self, other: &Self) {
-        for (bucket, count) in other.0.iter().enumerate() {
+        for (bucket, count) in other.buckets.iter().enumerate() {
             self.add_to_bucket(bucket, *count);
         }
+        self.raise_longest(other.longest_us);
     }
 
     /// The numbers in the buckets, by position.
     pub fn buckets(&self) -> &[u64] {
-        &self.0
+        &self.buckets
     }
 
     /// The number of all durations.
     pub fn count(&self) -> u64 {
-        self.0.iter().sum()
+        self.buckets.iter().sum()
     }
 
     /// The number of durations up to a limit in microseconds, which has to be that of a bucket.
     pub(crate) fn count_up_to(&self, limit_us: u64) -> u64 {
-        LIMITS_US.iter().zip(&self.0).take_while(|(limit, _)| **limit <= limit_us).map(|(_, count)| count).sum()
+        LIMITS_US.iter().zip(&self.buckets).take_while(|(limit, _)| **limit <= limit_us).map(|(_, count)| count).sum()
     }
 
     /// The duration in milliseconds that this fraction of the calls does not exceed, interpolated within its bucket.
@@ -69,13 +84,16 @@ impl Durations {
         let rank = fraction * self.count() as f64;
         let mut below = 0.0;
         let mut lower = 0;
-        for (bucket, count) in self.0.iter().enumerate() {
+        for (bucket, count) in self.buckets.iter().enumerate() {
             // The last bucket has no upper limit.
             let upper = LIMITS_US.get(bucket).copied().unwrap_or(lower);
             let count = *count as f64;
             if count > 0.0 && below + count >= rank {
                 let position = (rank - below) / count;
-                return Some((lower as f64 + (upper - lower) as f64 * position) / 1_000.0);
+                let estimate = lower as f64 + (upper - lower) as f64 * position;
+                // Nodes of the previous release do not tell their longest duration.
+                let longest = if self.longest_us > lower { self.longest_us } else { upper };
+                return Some(estimate.min(longest as f64) / 1_000.0);
             }
             below += count;
             lower = upper;
@@ -115,6 +133,7 @@ mod tests {
         }
         assert_eq!(Durations::default().quantile_ms(0.5), None);
         assert_eq!(of_millis([100_000]).quantile_ms(0.5), Some(60_000.0), "the highest limit");
+        assert_eq!(of_millis([30_001]).quantile_ms(0.99), Some(30_001.0), "no more than the longest");
         assert!(of_millis([3]).quantile_ms(0.99).unwrap() <= 3.0);
     }
 

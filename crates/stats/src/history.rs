@@ -44,6 +44,7 @@ pub(crate) struct FunctionHistory {
     last_error_ms: Option<u64>,
 }
 
+#[derive(Default)]
 struct CountedSecond {
     /// The number of the second since the start.
     number: u64,
@@ -53,6 +54,7 @@ struct CountedSecond {
     unserved: u64,
     /// The buckets with calls, and their numbers: few of all buckets.
     durations: Vec<(usize, u64)>,
+    longest_us: u64,
 }
 
 impl History {
@@ -140,8 +142,7 @@ impl FunctionHistory {
             self.last_error_ms = Some(at.now_ms);
         }
         if self.seconds.back().is_none_or(|newest| newest.number != number) {
-            let second = CountedSecond { number, calls: 0, errors: 0, refusals: 0, unserved: 0, durations: Vec::new() };
-            self.seconds.push_back(second);
+            self.seconds.push_back(CountedSecond { number, ..CountedSecond::default() });
         }
         if let Some(second) = self.seconds.back_mut() {
             second.calls += calls;
@@ -161,6 +162,7 @@ impl FunctionHistory {
             sum.errors += second.errors;
             sum.refusals += second.refusals;
             sum.unserved += second.unserved;
+            sum.durations.raise_longest(second.longest_us);
             for (bucket, count) in &second.durations {
                 sum.durations.add_to_bucket(*bucket, *count);
             }
@@ -188,6 +190,7 @@ impl FunctionHistory {
 
 impl CountedSecond {
     fn add_durations(&mut self, durations: &Durations) {
+        self.longest_us = self.longest_us.max(durations.longest_us());
         let buckets = durations.buckets().iter().enumerate().filter(|(_, count)| **count > 0);
         for (bucket, count) in buckets {
             match self.durations.iter_mut().find(|(own, _)| *own == bucket) {
