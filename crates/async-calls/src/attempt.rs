@@ -296,7 +296,7 @@ pub(crate) fn convert_error(error: &InvokeError) -> EndedAttempt {
         (Reached::MaybeRan, Origin::Platform, Code::OutcomeUnknown) => AttemptOutcome::Lost(Loss::Worker),
         (Reached::MaybeRan, ..) => AttemptOutcome::Failed { reason },
     };
-    EndedAttempt { outcome, load: error.load }
+    EndedAttempt { outcome, load: error.load.as_deref().copied() }
 }
 
 fn unreadable_body(error: &StoreError) -> AttemptOutcome {

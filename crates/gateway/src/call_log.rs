@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header::REFERER, request:
 use onrush_invoke::{BodyError, CallPhases, InvokeError, Reached, TIMING, TraceContext, WorkerTiming, to_micros_u32};
 use onrush_route_table::RouteEntry;
 use onrush_seams::{SystemClock, WallClock as _};
-use onrush_stats::{CallStats, RouteCounter, RouteRequest, redact_path};
+use onrush_stats::{CallStats, EndedCall, FailedCall, RouteCounter, RouteRequest, redact_path};
 use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, Origin, VersionNumber, to_millis};
 use tokio::time::Instant;
 
@@ -125,6 +125,8 @@ pub(crate) struct CallLogEntry {
     /// The `content-length` of a stream. After that many bytes, HTTP/1.1 drops the stream without reading its end.
     pub(crate) declared_bytes: Option<u64>,
     code: Option<&'static str>,
+    /// The message of an error of the platform.
+    reason: Box<str>,
     is_complete: bool,
 }
 
@@ -160,6 +162,7 @@ impl CallLogEntry {
             response_bytes: 0,
             declared_bytes: None,
             code: None,
+            reason: Box::default(),
             is_complete: false,
         })
     }
@@ -251,6 +254,7 @@ impl CallLogEntry {
         self.set_error(error);
         self.reached = error.reached;
         if error.origin == Origin::Platform {
+            self.reason = error.message().into();
             let event = match error.reached {
                 Reached::NotSent => "call refused",
                 Reached::MaybeRan => "call failed",
@@ -270,12 +274,14 @@ impl CallLogEntry {
     pub(crate) fn record_body_error(&mut self, error: &BodyError) {
         self.code = Some(error.code.name());
         if error.code != Code::FunctionFailed {
+            self.reason = error.message.as_str().into();
             self.log_failure("reply incomplete", &error.message, is_platform_fault(error.code));
         }
     }
 
     fn set_error(&mut self, error: &InvokeError) {
         self.code = Some(error.code.name());
+        self.node = self.node.take().or_else(|| error.worker.clone());
         if let (Some(route), Some(exception)) = (&mut self.route, find_exception(error)) {
             route.exception = exception.into();
         }
@@ -301,6 +307,18 @@ impl CallLogEntry {
         let failure = CallFailure { event, reason, reached: self.reached, is_platform_fault };
         let path = OnceCell::new();
         self.recorders.logger.failures.log(&failure, || self.to_record(path.get_or_init(|| self.redacted_path())));
+    }
+
+    fn describe_failure(&self) -> FailedCall<'_> {
+        FailedCall {
+            id: self.id,
+            version: self.version.unwrap_or_default(),
+            method: self.method.as_str(),
+            path: self.path.as_ref().map_or("", PathAndQuery::path),
+            public_segments: self.public_segments,
+            node: self.node.as_deref(),
+            reason: &self.reason,
+        }
     }
 
     fn redacted_path(&self) -> String {
@@ -362,7 +380,7 @@ impl Drop for CallLogEntry {
         // Requests for unknown paths and for objects have no function.
         if let (Some(stats), Some(function)) = (&self.recorders.logger.stats, &self.function) {
             let duration = self.time_to_head.unwrap_or_else(|| self.started.elapsed());
-            stats.record(Some(function), self.outcome(), duration);
+            stats.record_call(function, EndedCall { outcome: self.outcome(), duration }, || self.describe_failure());
         }
         if self.recorders.logger.records_calls() {
             let path = self.redacted_path();

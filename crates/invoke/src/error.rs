@@ -1,6 +1,6 @@
 //! Errors of calls: what failed, and how far the call got. Together they decide whether it may be retried.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use onrush_types::{CallOutcome, Code, Origin};
 
@@ -28,7 +28,9 @@ pub struct InvokeError {
     /// When the caller may retry.
     pub retry_after: Option<Duration>,
     /// The load of the worker that refused the call; `None` if it was not a worker.
-    pub load: Option<LoadReport>,
+    pub load: Option<Box<LoadReport>>,
+    /// The worker on which the call may have run, as far as the caller knows it.
+    pub worker: Option<Arc<str>>,
     message: String,
 }
 
@@ -41,6 +43,7 @@ impl InvokeError {
             reached: Reached::NotSent,
             retry_after: None,
             load: None,
+            worker: None,
             message: message.into(),
         }
     }
@@ -70,7 +73,14 @@ impl InvokeError {
     /// Adds the load of the worker that refused the call.
     #[must_use]
     pub fn with_load(mut self, load: LoadReport) -> Self {
-        self.load = Some(load);
+        self.load = Some(Box::new(load));
+        self
+    }
+
+    /// Adds the name of the worker, if the call may have run there. Refusals stay cheap.
+    #[must_use]
+    pub fn with_worker(mut self, name: impl FnOnce() -> Arc<str>) -> Self {
+        self.worker = (self.reached == Reached::MaybeRan).then(name);
         self
     }
 

@@ -4,10 +4,11 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use onrush_invoke::{Invocation, Invoke, InvokeError, Reply};
+use http::{Method, uri::PathAndQuery};
+use onrush_invoke::{Deadline, Invocation, Invoke, InvokeError, Reply};
 use onrush_seams::WallClock;
-use onrush_stats::CallStats;
-use onrush_types::{CallOutcome, FunctionName};
+use onrush_stats::{CallStats, EndedCall, FailedCall};
+use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, Origin, VersionNumber};
 use onrush_worker::Worker;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -22,28 +23,61 @@ pub(crate) struct CountedInvoke {
 impl Invoke for CountedInvoke {
     async fn invoke(&self, call: Invocation) -> Result<Reply, InvokeError> {
         let mut running = RunningCall {
-            calls: &self.calls,
+            calls: Some(&self.calls),
             function: call.target.function.clone(),
+            version: call.target.version,
+            id: call.id,
+            method: call.request.method().clone(),
+            path: call.request.uri().path_and_query().cloned(),
             started: Instant::now(),
-            outcome: CallOutcome::Cancelled,
+            deadline: call.deadline,
         };
         let result = self.next.invoke(call).await;
-        running.outcome = result.as_ref().map_or_else(InvokeError::outcome, Reply::outcome);
+        running.count(Some(&result));
         result
     }
 }
 
-/// A call that is counted when it is dropped, so that cancelled ones count too.
+/// A call that is counted when it is dropped at the latest, so that cancelled ones count too.
 struct RunningCall<'a> {
-    calls: &'a CallStats,
+    /// `None` once it is counted.
+    calls: Option<&'a CallStats>,
     function: FunctionName,
+    version: VersionNumber,
+    id: InvocationId,
+    method: Method,
+    path: Option<PathAndQuery>,
     started: Instant,
-    outcome: CallOutcome,
+    deadline: Deadline,
+}
+
+impl RunningCall<'_> {
+    fn count(&mut self, result: Option<&Result<Reply, InvokeError>>) {
+        let Some(calls) = self.calls.take() else { return };
+        let (outcome, node) = match result {
+            Some(Ok(reply)) => (reply.outcome(), Some(&*reply.node)),
+            Some(Err(error)) => (error.outcome(), error.worker.as_deref()),
+            // The caller has the same deadline, and may notice it first.
+            None if self.deadline.has_passed() => (CallOutcome::Failed(Code::DeadlineExceeded), None),
+            None => (CallOutcome::Cancelled, None),
+        };
+        let error = result.and_then(|result| result.as_ref().err()).filter(|error| error.origin == Origin::Platform);
+        let describe = || FailedCall {
+            id: self.id,
+            version: self.version,
+            method: self.method.as_str(),
+            path: self.path.as_ref().map_or("", PathAndQuery::path),
+            public_segments: usize::MAX,
+            node,
+            reason: error.map_or("", InvokeError::message),
+        };
+        calls.record_call(&self.function, EndedCall { outcome, duration: self.started.elapsed() }, describe);
+    }
 }
 
 impl Drop for RunningCall<'_> {
     fn drop(&mut self) {
-        self.calls.record(Some(&self.function), self.outcome, self.started.elapsed());
+        self.count(None);
     }
 }
 

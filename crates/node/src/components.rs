@@ -276,7 +276,9 @@ fn build_worker(
         lenders: Arc::new(RemoteLenders { me: context.me, peers: context.connect_for_calls() }),
         clock: Arc::clone(&context.clock),
     };
-    Worker::new(base.settings.tune.worker.clone(), parts)
+    let worker = Worker::new(base.settings.tune.worker.clone(), parts);
+    worker.connect_stats(&base.calls);
+    worker
 }
 
 pub(crate) fn load_source(worker: &Arc<Worker>) -> LoadSource {

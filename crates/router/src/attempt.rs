@@ -135,7 +135,7 @@ mod tests {
         ) {
             let mut error = InvokeError::interrupted(Code::ALL[code], "x");
             error.origin = if is_function { Origin::Function } else { Origin::Platform };
-            error.load = has_load.then(LoadReport::default);
+            error.load = has_load.then(Box::<LoadReport>::default);
             let decision = decide_retry(&error, RetryContext { was_retried, failed_connects, ..FIRST_ATTEMPT });
             proptest::prop_assert_eq!(decision, RetryDecision::GiveUp);
         }

@@ -7,7 +7,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
-    CallActivity, DayHistory, FunctionActivity, IntervalCounts, RouteCounter, RouteQuery, RouteReport, RouteRequest,
+    CallActivity, DayHistory, FailedCall, FunctionActivity, FunctionLogs, IntervalCounts, RouteCounter, RouteQuery,
+    RouteReport, RouteRequest,
+    failure_lines::{FailureLines, needs_line},
     history::{History, Moment},
     metrics_text,
     request_samples::RequestSampler,
@@ -18,6 +20,7 @@ use crate::{
 /// The calls of one node, and the requests on its routes.
 pub struct CallStats {
     counter: ShardedCounter,
+    failure_lines: FailureLines,
     history: Mutex<History>,
     day: Mutex<DayHistory>,
     routes: Mutex<RouteHistory>,
@@ -26,11 +29,21 @@ pub struct CallStats {
     started: Instant,
 }
 
+/// A call that this node has taken from its client.
+#[derive(Debug, Clone, Copy)]
+pub struct EndedCall {
+    /// How it ended.
+    pub outcome: CallOutcome,
+    /// The time until the head of its response.
+    pub duration: Duration,
+}
+
 impl CallStats {
     /// Counts up to `max_functions` functions separately, those with most calls, and all others together.
     pub fn new(max_functions: usize) -> Arc<Self> {
         Arc::new(Self {
-            counter: ShardedCounter::new(max_functions),
+            counter: ShardedCounter::new(),
+            failure_lines: FailureLines::default(),
             history: Mutex::new(History::new(max_functions)),
             day: Mutex::default(),
             routes: Mutex::default(),
@@ -43,7 +56,24 @@ impl CallStats {
     /// Counts a call that has ended. Cheap enough for every call: no shared lock, and no allocation for a function that
     /// was called before in the same second.
     pub fn record(&self, function: Option<&FunctionName>, outcome: CallOutcome, duration: Duration) {
-        self.counter.record(function, outcome, duration);
+        self.counter.update(function, |tally| tally.record(outcome, duration));
+    }
+
+    /// Like [`Self::record`], and a call that has failed gets a line in its function's log.
+    pub fn record_call<'a>(&self, function: &FunctionName, call: EndedCall, describe: impl FnOnce() -> FailedCall<'a>) {
+        let EndedCall { outcome, duration } = call;
+        let has_line = self.counter.update(Some(function), |tally| {
+            tally.record(outcome, duration);
+            needs_line(outcome) && self.failure_lines.admit(function, &mut tally.unlogged[outcome.name_index()])
+        });
+        if has_line {
+            self.failure_lines.write(function, outcome, duration, describe());
+        }
+    }
+
+    /// Says where the lines of failed calls go. Only the first call has an effect.
+    pub fn connect_logs(&self, logs: Box<dyn FunctionLogs>) {
+        self.failure_lines.logs.get_or_init(|| logs);
     }
 
     /// A new counter for the requests of a route. It is read for as long as the caller keeps it.
@@ -106,6 +136,7 @@ impl CallStats {
         let at = Moment { elapsed: self.started.elapsed(), now_ms };
         let counted = self.counter.take();
         for (function, tally) in &counted.functions {
+            self.failure_lines.write_sums(function, tally);
             let counts = IntervalCounts { calls: tally.calls(), errors: tally.errors, refusals: tally.refusals };
             self.day.lock().record(function, counts, now_ms, self.max_functions);
         }
@@ -119,7 +150,50 @@ mod top_tests;
 
 #[cfg(test)]
 mod tests {
+    use onrush_types::{Code, InvocationId, VersionNumber};
+
     use super::*;
+
+    impl FunctionLogs for Arc<Mutex<Vec<String>>> {
+        fn line(&self, _: &FunctionName, _: VersionNumber, _: Option<InvocationId>, text: &str) {
+            self.lock().push(text.to_owned());
+        }
+
+        fn count_public_segments(&self, _: &FunctionName, _: &str) -> usize {
+            2
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_failed_call_has_a_line_or_is_in_a_sum() {
+        let stats = CallStats::new(10);
+        let lines = Arc::new(Mutex::new(Vec::new()));
+        stats.connect_logs(Box::new(Arc::clone(&lines)));
+        let function = FunctionName::new("default".parse().unwrap(), "a".parse().unwrap());
+        let describe = || FailedCall {
+            id: InvocationId::new(),
+            version: VersionNumber(1),
+            method: "GET",
+            path: "/join/red/x7?code=1",
+            public_segments: usize::MAX,
+            node: Some("b"),
+            reason: "too slow",
+        };
+        for (outcome, count) in [
+            (CallOutcome::Replied, 5),
+            (CallOutcome::Refused(Code::Forbidden), 5),
+            (CallOutcome::Failed(Code::DeadlineExceeded), 130),
+            (CallOutcome::Refused(Code::Overloaded), 7),
+        ] {
+            let call = EndedCall { outcome, duration: Duration::from_secs(2) };
+            (0..count).for_each(|_| stats.record_call(&function, call, describe));
+        }
+        stats.advance(0);
+
+        let lines = lines.lock();
+        assert_eq!(lines[99], "GET /join/red/… failed with deadline_exceeded after 2s on node b: too slow");
+        assert_eq!(lines[100..], ["7 more calls ended with overloaded", "30 more calls ended with deadline_exceeded"]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_call_is_visible_at_once_and_dated_by_the_second() {

@@ -8,6 +8,7 @@ mod call_stats; // the calls of one node; start reading here
 mod day; // the last 24 hours by function (pure)
 mod demand; // what nodes report of the work that is asked of them
 mod durations; // a histogram with fixed buckets (pure)
+mod failure_lines; // failed calls in the logs of their functions
 #[cfg(feature = "test-util")]
 pub mod fake;
 mod history; // the last five minutes by function and second (pure)
@@ -25,10 +26,11 @@ mod top_report; // what nodes tell each other about frequent values
 mod wanted_workers; // the signal for autoscalers (pure)
 
 pub use self::{
-    call_stats::CallStats,
+    call_stats::{CallStats, EndedCall},
     day::{DAY_INTERVAL_MS, DAY_INTERVALS, DayHistory, IntervalCounts},
     demand::{CallCost, DEMAND_SECONDS, DrainEstimate, FunctionBacklog, FunctionLoad, FunctionUsage, WorkerLoad},
     durations::Durations,
+    failure_lines::{FailedCall, FunctionLogs},
     redaction::{count_public_segments, redact_path},
     report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
     request_samples::RouteRequest,

@@ -4,10 +4,9 @@ use std::{
     collections::HashMap,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     thread::available_parallelism,
-    time::Duration,
 };
 
-use onrush_types::{CallOutcome, FunctionName};
+use onrush_types::FunctionName;
 use parking_lot::Mutex;
 
 use crate::tally::Tally;
@@ -24,8 +23,6 @@ thread_local! {
 
 pub(crate) struct ShardedCounter {
     shards: Box<[Shard]>,
-    /// Calls of further functions are counted together, in each shard and interval.
-    max_functions: usize,
 }
 
 /// Aligned to the pairs of cache lines that processors fetch together, so that shards do not slow each other down.
@@ -36,33 +33,26 @@ struct Shard(Mutex<CountedCalls>);
 /// The calls of one interval.
 #[derive(Debug, Default)]
 pub(crate) struct CountedCalls {
+    /// Only functions that exist are counted, so the catalog bounds their number.
     pub(crate) functions: HashMap<FunctionName, Tally>,
-    /// Of functions over the limit, and without a function.
+    /// Without a function.
     pub(crate) other: Tally,
 }
 
 impl ShardedCounter {
-    pub(crate) fn new(max_functions: usize) -> Self {
+    pub(crate) fn new() -> Self {
         let shards = available_parallelism().map_or(1, usize::from).min(MAX_SHARDS);
-        Self { shards: std::iter::repeat_with(Shard::default).take(shards).collect(), max_functions }
+        Self { shards: std::iter::repeat_with(Shard::default).take(shards).collect() }
     }
 
-    /// Counts a call. Allocates only for the first call of a function in an interval.
-    pub(crate) fn record(&self, function: Option<&FunctionName>, outcome: CallOutcome, duration: Duration) {
+    /// Changes the tally of a function. Allocates only for its first call in an interval.
+    pub(crate) fn update<T>(&self, function: Option<&FunctionName>, change: impl FnOnce(&mut Tally) -> T) -> T {
         let thread = THREAD.try_with(|thread| *thread).unwrap_or_default();
-        let mut shard = self.shards[thread % self.shards.len()].0.lock();
-        let shard = &mut *shard;
-        let Some(function) = function else { return shard.other.record(outcome, duration) };
+        let shard = &mut *self.shards[thread % self.shards.len()].0.lock();
+        let Some(function) = function else { return change(&mut shard.other) };
         match shard.functions.get_mut(function) {
-            Some(tally) => tally.record(outcome, duration),
-            None => {
-                let tally = if shard.functions.len() < self.max_functions {
-                    shard.functions.entry(function.clone()).or_default()
-                } else {
-                    &mut shard.other
-                };
-                tally.record(outcome, duration);
-            }
+            Some(tally) => change(tally),
+            None => change(shard.functions.entry(function.clone()).or_default()),
         }
     }
 
@@ -82,6 +72,10 @@ impl ShardedCounter {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use onrush_types::CallOutcome;
+
     use super::*;
 
     fn function(name: &str) -> FunctionName {
@@ -90,13 +84,14 @@ mod tests {
 
     #[test]
     fn calls_of_all_threads_are_counted_once() {
-        let counter = ShardedCounter::new(10);
+        let counter = ShardedCounter::new();
         std::thread::scope(|scope| {
             for _ in 0..8 {
                 scope.spawn(|| {
                     for _ in 0..1_000 {
-                        counter.record(Some(&function("a")), CallOutcome::Replied, Duration::ZERO);
-                        counter.record(None, CallOutcome::Replied, Duration::ZERO);
+                        counter
+                            .update(Some(&function("a")), |tally| tally.record(CallOutcome::Replied, Duration::ZERO));
+                        counter.update(None, |tally| tally.record(CallOutcome::Replied, Duration::ZERO));
                     }
                 });
             }
@@ -106,16 +101,5 @@ mod tests {
         assert_eq!(counted.other.calls(), 8_000);
         let counted = counter.take();
         assert!(counted.functions.is_empty() && counted.other.calls() == 0);
-    }
-
-    #[test]
-    fn functions_over_the_limit_are_counted_together() {
-        let counter = ShardedCounter::new(2);
-        for name in ["a", "b", "c", "d", "a"] {
-            counter.record(Some(&function(name)), CallOutcome::Replied, Duration::ZERO);
-        }
-        let counted = counter.take();
-        assert_eq!((counted.functions.len(), counted.other.calls()), (2, 2));
-        assert_eq!(counted.functions[&function("a")].calls(), 2);
     }
 }

@@ -11,6 +11,8 @@ use crate::Durations;
 pub(crate) struct Tally {
     /// By the number of the outcome's name.
     pub(crate) outcomes: [u64; CallOutcome::NAMES],
+    /// The same, of the calls that need a line in their function's log and have got none.
+    pub(crate) unlogged: [u64; CallOutcome::NAMES],
     pub(crate) errors: u64,
     pub(crate) refusals: u64,
     /// Refusals for lack of capacity. Rate limits and invalid requests have other codes.
@@ -38,6 +40,9 @@ impl Tally {
 
     pub(crate) fn add(&mut self, other: &Self) {
         for (own, other) in self.outcomes.iter_mut().zip(&other.outcomes) {
+            *own += other;
+        }
+        for (own, other) in self.unlogged.iter_mut().zip(&other.unlogged) {
             *own += other;
         }
         self.errors += other.errors;

@@ -7,7 +7,7 @@ use std::{
 
 use futures::FutureExt as _;
 use http::{Method, Response};
-use onrush_catalog::{ArtifactStore, Catalog, LogLineStream, LogQuery, Readiness};
+use onrush_catalog::{ArtifactStore, Catalog, Readiness};
 use onrush_invoke::{
     Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, PermitPeer, Reached,
     Reply, UPGRADE, WorkerTiming, box_future, to_micros_u32,
@@ -16,7 +16,7 @@ use onrush_runtime::{CallLife, Prepared, Runtime};
 use onrush_seams::WallClock;
 use onrush_stats::{CallStats, StartFailure, WorkerLoad};
 use onrush_trust::Vault;
-use onrush_types::{ClusterView, Code, FunctionName, FunctionSpec, LogStream, NodeId, Origin, VersionNumber};
+use onrush_types::{ClusterView, Code, FunctionName, FunctionSpec, NodeId, Origin, VersionNumber};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
@@ -41,6 +41,7 @@ use crate::{
 
 mod background;
 mod loans; // permits that are borrowed from other workers, or lent to them
+mod reports; // what the worker tells about its calls: logs, samples, usage
 mod shares; // when a call may run on this node's own share of a cap
 
 pub use self::background::RunError;
@@ -239,16 +240,6 @@ impl Worker {
         self.versions.start_failures()
     }
 
-    /// The log lines of a function on this node.
-    pub fn logs(&self, query: &LogQuery) -> LogLineStream {
-        self.logs.stream(query)
-    }
-
-    /// Adds a line of the platform to the log of a function on this node.
-    pub fn log_line(&self, target: &CallTarget, text: &str) {
-        self.logs.guest_log(target.function.clone(), target.version).line(None, LogStream::Platform, text);
-    }
-
     /// Serves a call within its deadline, and counts it.
     async fn run_call(&self, call: Invocation) -> Result<Reply, InvokeError> {
         let started = Instant::now();
@@ -266,7 +257,11 @@ impl Worker {
         load.timing = progress.timing(to_micros_u32(elapsed));
         outcome.map_err(|error| {
             let is_start_failure = error.origin == Origin::Function && error.is_start_failure();
-            if is_start_failure { error.on_node(&self.node_name) } else { error }
+            if is_start_failure {
+                error.on_node(&self.node_name)
+            } else {
+                error.with_worker(|| Arc::clone(&self.node_name))
+            }
         })
     }
 

@@ -243,15 +243,15 @@ impl<'a> RunsView<'a> {
 
     /// The responses to the calls of a step, by their positions.
     pub(crate) fn outputs(&self, id: InvocationId, step: usize) -> Vec<(usize, Entry)> {
-        self.deps(&output_prefix(id, step))
+        self.read_numbered(&output_prefix(id, step))
     }
 
     /// The failed calls of an attempt, by position.
     pub(crate) fn failures(&self, id: InvocationId, attempt: u32) -> Vec<(usize, Entry)> {
-        self.deps(&failure_prefix(id, attempt))
+        self.read_numbered(&failure_prefix(id, attempt))
     }
 
-    fn parts(&self, prefix: &str) -> Vec<(usize, Entry)> {
+    fn read_numbered(&self, prefix: &str) -> Vec<(usize, Entry)> {
         let part = |(key, entry): (Key, Entry)| {
             let index = key.as_str().strip_prefix(prefix)?.parse::<usize>().ok()?;
             Some((index, entry))

@@ -170,9 +170,9 @@ async fn a_failure_can_be_investigated_after_a_restart() {
         cluster.onrush(0, &["invoke", "leaf", "--async", "-p", "/fail/last-night", "-d", "A-4711"]).await.success();
     assert_eq!(cluster.onrush(0, &["result", id.trim(), "--wait", "30s"]).await.code, 1);
     let logs = ["logs", "web", "leaf", "--since", "1h", "--grep", "last-night"];
-    wait::until("both lines", TIMEOUT, async || {
+    wait::until("the lines of both functions, and that of the failure", TIMEOUT, async || {
         let lines = cluster.onrush(0, &logs).await.stdout;
-        if lines.lines().count() == 2 { Ok(()) } else { Err(lines) }
+        if lines.lines().count() == 3 { Ok(()) } else { Err(lines) }
     })
     .await;
 
@@ -181,7 +181,7 @@ async fn a_failure_can_be_investigated_after_a_restart() {
     cluster.restart(0).await;
     let lines = cluster.onrush(0, &logs).await.success();
     let functions: Vec<_> = lines.lines().map(|line| line.split(' ').nth(1).unwrap()).collect();
-    assert_eq!(functions, ["web", "leaf"], "{lines}");
+    assert_eq!(functions, ["web", "leaf", "leaf"], "{lines}");
 
     let letter = &cluster.onrush(0, &["dlq", "show", "leaf", "-o", "json"]).await.json()[0]["request"];
     assert_eq!([&letter["path"], &letter["body"]], ["/fail/last-night", "A-4711"]);

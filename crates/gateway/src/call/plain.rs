@@ -79,7 +79,7 @@ pub(super) async fn call_plainly(
 fn worker_timing(outcome: &Result<Result<Reply, InvokeError>, DeadlineExceeded>) -> WorkerTiming {
     match outcome {
         Ok(Ok(reply)) => reply.load.timing,
-        Ok(Err(error)) => error.load.map(|load| load.timing).unwrap_or_default(),
+        Ok(Err(error)) => error.load.as_ref().map(|load| load.timing).unwrap_or_default(),
         Err(DeadlineExceeded) => WorkerTiming::default(),
     }
 }

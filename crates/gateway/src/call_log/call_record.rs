@@ -42,7 +42,7 @@ pub struct CallRecord<'a> {
     pub function: Option<&'a FunctionName>,
     /// The version that was called.
     pub version: Option<VersionNumber>,
-    /// The node that ran the call, if it replied.
+    /// The node that ran the call, or may have.
     pub node: Option<&'a str>,
     /// Time until the last byte of the reply.
     pub duration: Duration,

@@ -177,7 +177,8 @@ impl Invoke for RemoteNode {
                 None => Box::pin(self.send_stream(call, head, body)).await,
             }
         };
-        deadline.bound(sent).await.unwrap_or_else(|_| Err(self.deadline_error()))
+        let outcome = deadline.bound(sent).await.unwrap_or_else(|_| Err(self.deadline_error()));
+        outcome.map_err(|error| error.with_worker(|| self.name().into()))
     }
 }
 

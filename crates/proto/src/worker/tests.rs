@@ -152,7 +152,8 @@ async fn errors_arrive_with_all_their_fields() {
             }
             *next_error.lock() = Some(error.clone());
             for body in [Body::from("whole"), body_of(vec![Ok(Frame::data(Bytes::from_static(b"streamed")))])] {
-                let received = remote.invoke(call(body)).await.unwrap_err();
+                let mut received = remote.invoke(call(body)).await.unwrap_err();
+                assert_eq!(received.worker.take().is_some(), reached == Reached::MaybeRan);
                 assert_eq!(format!("{received:?}"), format!("{error:?}"));
             }
         }
@@ -388,7 +389,7 @@ async fn only_a_failed_connect_proves_that_the_call_did_not_run() {
     let unreachable = RemoteNode::new(WORKER, peers(ClusterId::new(), address));
     for body in [Body::from("x"), Body::stream(Body::from("x"))] {
         let error = unreachable.invoke(call(body)).await.unwrap_err();
-        assert_eq!((error.code, error.reached, error.load), (Code::Unavailable, Reached::NotSent, None), "{error}");
+        assert_eq!((error.code, error.reached, &error.load), (Code::Unavailable, Reached::NotSent, &None), "{error}");
     }
 
     let resetting = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -203,7 +203,7 @@ pub(super) fn encode_error(error: &InvokeError, node: &str) -> pb::CallError {
         maybe_ran: error.reached == Reached::MaybeRan,
         message: error.message().to_owned(),
         retry_after_ms: error.retry_after.map(to_millis),
-        load: error.load.map(encode_load),
+        load: error.load.as_deref().copied().map(encode_load),
         node: node.to_owned(),
     }
 }
@@ -215,7 +215,7 @@ pub(super) fn decode_error(error: pb::CallError) -> InvokeError {
     invoke.origin = if error.from_function { Origin::Function } else { Origin::Platform };
     invoke.reached = if error.maybe_ran { Reached::MaybeRan } else { Reached::NotSent };
     invoke.retry_after = error.retry_after_ms.map(Duration::from_millis);
-    invoke.load = error.load.map(decode_load);
+    invoke.load = error.load.map(decode_load).map(Box::new);
     invoke
 }
 

@@ -50,7 +50,7 @@ impl Router {
             }
             Err(error) => {
                 sent.record_error(&error);
-                if let Some(load) = error.load {
+                if let Some(&load) = error.load.as_deref() {
                     self.record_load(node, load, None, Instant::now());
                     // A worker that refuses a call is healthy, unless it cannot follow the catalog.
                     if error.code != Code::Behind {

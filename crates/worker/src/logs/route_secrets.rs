@@ -21,9 +21,18 @@ impl GuestLog for RoutedLog {
     }
 
     fn count_public_segments(&self, path: &str) -> usize {
-        let catalog = self.catalog.borrow().clone();
-        catalog.routes_to(&self.function).filter_map(|route| find_secret(&route.spec, path)).min().unwrap_or(usize::MAX)
+        count_routed_segments(&self.catalog, &self.function, path)
     }
+}
+
+/// How many segments of a path no route of the function names like a credential.
+pub(crate) fn count_routed_segments(
+    catalog: &watch::Receiver<Arc<Catalog>>,
+    function: &FunctionName,
+    path: &str,
+) -> usize {
+    let catalog = catalog.borrow().clone();
+    catalog.routes_to(function).filter_map(|route| find_secret(&route.spec, path)).min().unwrap_or(usize::MAX)
 }
 
 /// The position of the route's first secret parameter, if the function may have got this path through the route.

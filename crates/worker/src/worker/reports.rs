@@ -1,0 +1,42 @@
+//! What a worker tells about its calls.
+
+use std::sync::{Arc, Weak};
+
+use onrush_catalog::{LogLineStream, LogQuery};
+use onrush_invoke::CallTarget;
+use onrush_stats::{CallStats, FunctionLogs};
+use onrush_types::{FunctionName, InvocationId, LogStream, VersionNumber};
+
+use super::Worker;
+use crate::logs::route_secrets::count_routed_segments;
+
+impl Worker {
+    /// Connects the worker with the numbers of the calls that its node takes from clients, in both directions.
+    pub fn connect_stats(self: &Arc<Self>, calls: &Arc<CallStats>) {
+        calls.connect_logs(Box::new(WorkerLogs(Arc::downgrade(self))));
+    }
+
+    /// The log lines of a function on this node.
+    pub fn logs(&self, query: &LogQuery) -> LogLineStream {
+        self.logs.stream(query)
+    }
+
+    /// Adds a line of the platform to the log of a function on this node.
+    pub fn log_line(&self, target: &CallTarget, text: &str) {
+        self.logs.guest_log(target.function.clone(), target.version).line(None, LogStream::Platform, text);
+    }
+}
+
+struct WorkerLogs(Weak<Worker>);
+
+impl FunctionLogs for WorkerLogs {
+    fn line(&self, function: &FunctionName, version: VersionNumber, invocation: Option<InvocationId>, text: &str) {
+        if let Some(worker) = self.0.upgrade() {
+            worker.logs.guest_log(function.clone(), version).line(invocation, LogStream::Platform, text);
+        }
+    }
+
+    fn count_public_segments(&self, function: &FunctionName, path: &str) -> usize {
+        self.0.upgrade().map_or(0, |worker| count_routed_segments(&worker.catalog, function, path))
+    }
+}
