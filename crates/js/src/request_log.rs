@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use onrush_runtime::GuestLog;
-use onrush_stats::redact_path;
+use onrush_stats::{RefusedRequest, redact_path};
 use onrush_types::{InvocationId, LogStream};
 
 /// Precedes `STATUS METHOD PATH` (`library/runtime/request-line.js`).
@@ -15,6 +15,10 @@ pub(crate) struct RequestLog(pub(crate) Arc<dyn GuestLog>);
 impl GuestLog for RequestLog {
     fn line(&self, invocation: Option<InvocationId>, stream: LogStream, text: &str) {
         self.0.line(invocation, stream, self.describe_request(text).as_deref().unwrap_or(text));
+    }
+
+    fn count_refusal(&self, request: RefusedRequest<'_>) {
+        self.0.count_refusal(request);
     }
 }
 

@@ -7,8 +7,8 @@ use futures::future::join_all;
 use metrics::{describe_gauge, gauge};
 use onrush_catalog::serves;
 use onrush_proto::control::LocalNode as _;
-use onrush_stats::{DayHistory, NodeReport, ReportSource, RouteQuery, RouteReport, ServingWorker};
-use onrush_types::{Label, NodeId};
+use onrush_stats::{DayHistory, NodeReport, RefusedRequest, ReportSource, RouteQuery, RouteReport, ServingWorker};
+use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
 use tokio::time::timeout;
 
 use crate::cluster_control::ClusterControl;
@@ -45,6 +45,10 @@ impl ReportSource for ClusterControl {
             "ephemeral workers that the demand needs beside the lasting ones; only on control nodes"
         );
         gauge!(WANTED_WORKERS).set(count);
+    }
+
+    fn record_refusal(&self, function: &FunctionName, request: RefusedRequest<'_>) {
+        self.local.calls.record_refusal(function, VersionNumber::default(), request);
     }
 
     async fn collect_days(&self) -> BTreeMap<NodeId, DayHistory> {

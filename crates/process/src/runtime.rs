@@ -193,7 +193,7 @@ impl ProcessRuntime {
             sandbox,
             function: artifact.function.name.to_string(),
             version: artifact.version.to_string(),
-            state: state.map(|state| state_api::function_access(state, &artifact.function, &artifact.spec)),
+            state: state.map(|state| state_api::function_access(state, &artifact)),
             egress: ProgramEgress::new(&artifact.spec, self.connector.clone(), Arc::clone(&self.config), egress_log),
             spec,
             secrets: artifact.secrets,

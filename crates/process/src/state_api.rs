@@ -5,9 +5,10 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use onrush_invoke::{Body, BodyError, Deadline, ParentCall, headers::depth::raise_depth};
+use onrush_runtime::{Artifact, CallLife, GuestLog, RunningStep, StepEnd, StepName};
 use onrush_server::IncomingBody;
 use onrush_store_api::{ClusterState, HeldBodies, PlatformAccess, StateAccess, StoreScope};
-use onrush_types::{Code, FunctionName, FunctionSpec};
+use onrush_types::Code;
 
 use crate::{
     pool::RequestOwner,
@@ -23,6 +24,7 @@ const HELD_BODY_GRACE: Duration = Duration::from_secs(30);
 pub(crate) struct ProgramAccess {
     stores: StateAccess,
     platform: PlatformAccess,
+    log: Arc<dyn GuestLog>,
 }
 
 /// Answers the requests of one process.
@@ -33,20 +35,33 @@ pub(crate) struct StateApi {
     pub(crate) tokens: Option<CallTokens>,
 }
 
-pub(crate) fn function_access(
-    state: &ClusterState,
-    function: &FunctionName,
-    spec: &Arc<FunctionSpec>,
-) -> ProgramAccess {
+pub(crate) fn function_access(state: &ClusterState, artifact: &Artifact) -> ProgramAccess {
+    let Artifact { function, spec, log, .. } = artifact;
     // Invalid names were refused when the version was deployed.
     let scope = StoreScope::Listed(spec.stores.iter().filter_map(|name| name.parse().ok()).collect());
     ProgramAccess {
         stores: StateAccess { state: state.clone(), namespace: function.namespace.clone(), scope },
         platform: PlatformAccess::new(state.platform.clone(), function.clone(), Arc::clone(spec)),
+        log: Arc::clone(log),
     }
 }
 
 impl ProgramAccess {
+    /// Records an answer as a step of its call, if that is known, and counts it if it is a refusal.
+    async fn record_step(
+        &self,
+        name: Option<StepName>,
+        life: Option<&Arc<CallLife>>,
+        answer: impl Future<Output = Response<Body>>,
+    ) -> Response<Body> {
+        let step = name.map(|name| RunningStep::start(life, name));
+        let response = answer.await;
+        if let Some(step) = step {
+            step.finish(StepEnd::of_response(&response), &*self.log, None);
+        }
+        response
+    }
+
     async fn answer_script(
         &self,
         parent: ParentCall,
@@ -92,20 +107,27 @@ impl StateApi {
         let mut request = request.map(|body| Body::stream(body.map_err(broken)));
         if let Some(tokens) = tokens {
             let owner = tokens.redeem(request.headers_mut(), &session.running);
+            let uri = request.uri().clone();
             let is_outgoing = script::restore_request(&mut request);
             let Ok(RequestOwner { parent, life }) = owner else { return script::refuse_stopped(is_outgoing) };
+            let name = match is_outgoing {
+                true => Some(StepName::of_fetch(request.method(), &uri)),
+                false => StepName::of_binding(request.method(), uri.path()),
+            };
             let answer = pin!(access.answer_script(parent, &session.held_bodies, request, is_outgoing));
-            return match life {
+            let answer = pin!(access.record_step(name, life.as_ref(), answer));
+            return match &life {
                 Some(life) => life.unless_stopped(answer).await.unwrap_or_else(|_| script::refuse_stopped(is_outgoing)),
                 None => answer.await,
             };
         }
 
+        let name = StepName::of_binding(request.method(), request.uri().path());
         if PlatformAccess::owns_path(request.uri().path()) {
             let attributed = session.running.attribute_request();
-            return access.platform.answer(attributed.parent.clone(), request).await;
+            return access.record_step(name, None, access.platform.answer(attributed.parent.clone(), request)).await;
         }
         raise_depth(request.headers_mut(), session.running.lowest_depth());
-        Box::pin(onrush_store_api::answer(&access.stores, request)).await
+        access.record_step(name, None, Box::pin(onrush_store_api::answer(&access.stores, request))).await
     }
 }

@@ -25,7 +25,7 @@ use onrush_invoke::{Body, BodyError, Invocation, InvokeError, announced_length, 
 use onrush_types::Code;
 use tokio::sync::Notify;
 
-use crate::{Permit, Prepared};
+use crate::{Permit, Prepared, StepList};
 
 const WITHOUT_EFFECT: u8 = 0;
 const WITH_EFFECT: u8 = 1;
@@ -37,6 +37,8 @@ const STOPPED: u8 = 2;
 pub struct CallLife {
     state: AtomicU8,
     changed: Notify,
+    /// The requests that the call has made.
+    pub steps: StepList,
 }
 
 /// The call may do nothing more.

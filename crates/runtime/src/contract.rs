@@ -14,6 +14,7 @@ use std::{
 
 use async_trait::async_trait;
 use onrush_invoke::{Body, Invocation, InvokeError};
+use onrush_stats::RefusedRequest;
 use onrush_types::{
     Code, Digest, FunctionName, FunctionSpec, InvocationId, LogStream, ManagedRuntime, RuntimeKind, SecretValue,
     VersionNumber,
@@ -46,6 +47,9 @@ pub struct Artifact {
 pub trait GuestLog: Send + Sync {
     /// Takes one line, without its line end.
     fn line(&self, invocation: Option<InvocationId>, stream: LogStream, text: &str);
+
+    /// Takes a request of the function that was refused for lack of capacity.
+    fn count_refusal(&self, _request: RefusedRequest<'_>) {}
 
     /// How many segments of a request's path a line may show, because no route names them like a credential.
     fn count_public_segments(&self, _path: &str) -> usize {

@@ -10,6 +10,7 @@ mod contract;
 #[cfg(feature = "test-util")]
 pub mod fake;
 mod line_writer; // a function's output, line by line
+mod step_list; // the requests that a call makes
 
 pub use self::{
     call_life::{CallLife, CallStopped},
@@ -22,4 +23,5 @@ pub use self::{
         ProcessUsage, PythonPlatform, Runtime, Usage,
     },
     line_writer::LineWriter,
+    step_list::{RunningStep, StepEnd, StepList, StepName},
 };

@@ -2,13 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use onrush_types::{CallOutcome, FunctionName, Label, RouteName};
+use metrics::{counter, describe_counter};
+use onrush_types::{CallOutcome, FunctionName, Label, RouteName, VersionNumber};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
-    CallActivity, DayHistory, FailedCall, FunctionActivity, FunctionLogs, IntervalCounts, RouteCounter, RouteQuery,
-    RouteReport, RouteRequest,
+    CallActivity, DayHistory, FailedCall, FunctionActivity, FunctionLogs, IntervalCounts, RefusedRequest, RouteCounter,
+    RouteQuery, RouteReport, RouteRequest,
     failure_lines::{FailureLines, needs_line},
     history::{History, Moment},
     metrics_text,
@@ -16,6 +17,8 @@ use crate::{
     route_history::RouteHistory,
     sharded_counter::ShardedCounter,
 };
+
+const REFUSED_REQUESTS: &str = "onrush_function_refused_requests_total";
 
 /// The calls of one node, and the requests on its routes.
 pub struct CallStats {
@@ -68,6 +71,22 @@ impl CallStats {
         });
         if has_line {
             self.failure_lines.write(function, outcome, duration, describe());
+        }
+    }
+
+    /// Counts and logs a refusal that is no call. The function may have caught it, and its own call counts separately.
+    pub fn record_refusal(&self, function: &FunctionName, version: VersionNumber, request: RefusedRequest<'_>) {
+        describe_counter!(
+            REFUSED_REQUESTS,
+            "requests of functions that were refused for lack of capacity, by `kind`, such as `pictures`, `sql` or `keys`"
+        );
+        counter!(REFUSED_REQUESTS, "kind" => request.kind.name()).increment(1);
+        let has_line = self.counter.update(Some(function), |tally| {
+            tally.refusals += 1;
+            self.failure_lines.admit(function, &mut tally.unlogged_requests)
+        });
+        if has_line {
+            self.failure_lines.write_refusal(function, version, request);
         }
     }
 
@@ -150,7 +169,7 @@ mod top_tests;
 
 #[cfg(test)]
 mod tests {
-    use onrush_types::{Code, InvocationId, VersionNumber};
+    use onrush_types::{Code, InvocationId};
 
     use super::*;
 

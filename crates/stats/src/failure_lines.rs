@@ -3,9 +3,9 @@
 use std::{fmt::Write as _, sync::OnceLock, time::Duration};
 
 use onrush_system::LogLimit;
-use onrush_types::{CallOutcome, FunctionName, InvocationId, VersionNumber};
+use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, VersionNumber};
 
-use crate::{redact_path, tally::Tally};
+use crate::{StepKind, redact_path, tally::Tally};
 
 /// A function gets this many lines in each interval, so that a flood leaves room for what the function prints.
 const LINES: u32 = 100;
@@ -37,6 +37,19 @@ pub struct FailedCall<'a> {
     pub node: Option<&'a str>,
     /// The platform's message. Empty for a failure of the function, whose own lines have the reason.
     pub reason: &'a str,
+}
+
+/// A request that was refused for lack of capacity, although its function was not.
+#[derive(Debug, Clone, Copy)]
+pub struct RefusedRequest<'a> {
+    /// The call that has sent it, if that is known.
+    pub invocation: Option<InvocationId>,
+    /// What it has asked.
+    pub kind: StepKind,
+    /// See [`CallStep::detail`](crate::CallStep::detail).
+    pub detail: &'a str,
+    /// The code of the refusal.
+    pub code: Code,
 }
 
 pub(crate) struct FailureLines {
@@ -89,11 +102,22 @@ impl FailureLines {
         logs.line(function, call.version, Some(call.id), &text);
     }
 
+    pub(crate) fn write_refusal(&self, function: &FunctionName, version: VersionNumber, request: RefusedRequest<'_>) {
+        let Some(logs) = self.logs.get() else { return };
+        let RefusedRequest { invocation, kind, detail, code } = request;
+        let text = format!("a request was refused for lack of capacity, with {code}: {} {detail}", kind.name());
+        logs.line(function, version, invocation, text.trim_end());
+    }
+
     /// Writes how many calls have got no line of their own.
     pub(crate) fn write_sums(&self, function: &FunctionName, tally: &Tally) {
         let Some(logs) = self.logs.get() else { return };
         for (code, count) in CallOutcome::names().iter().zip(tally.unlogged).filter(|(_, count)| *count > 0) {
             logs.line(function, VersionNumber::default(), None, &format!("{count} more calls ended with {code}"));
+        }
+        if tally.unlogged_requests > 0 {
+            let text = format!("{} more requests were refused for lack of capacity", tally.unlogged_requests);
+            logs.line(function, VersionNumber::default(), None, &text);
         }
     }
 }

@@ -111,7 +111,7 @@ impl History {
     pub(crate) fn activity(&self, at: Moment) -> Vec<FunctionActivity> {
         let active = self.functions.iter().map(|(name, function)| (name, function.activity(at)));
         active
-            .filter(|(_, activity)| activity.calls > 0)
+            .filter(|(_, activity)| activity.calls > 0 || activity.failures > 0)
             .map(|(name, activity)| FunctionActivity { name: name.clone(), activity })
             .collect()
     }
@@ -134,7 +134,7 @@ impl FunctionHistory {
             self.seconds.pop_front();
         }
         let calls = tally.calls();
-        if calls == 0 {
+        if calls == 0 && tally.refusals == 0 {
             return;
         }
         self.total.add(tally);

@@ -5,6 +5,7 @@
 //! own.
 //! Does not know: what a call is, where it runs, how nodes exchange their reports.
 mod call_stats; // the calls of one node; start reading here
+mod call_step; // the requests that a call makes
 mod day; // the last 24 hours by function (pure)
 mod demand; // what nodes report of the work that is asked of them
 mod durations; // a histogram with fixed buckets (pure)
@@ -27,10 +28,11 @@ mod wanted_workers; // the signal for autoscalers (pure)
 
 pub use self::{
     call_stats::{CallStats, EndedCall},
+    call_step::{CallStep, CallSteps, StepKind},
     day::{DAY_INTERVAL_MS, DAY_INTERVALS, DayHistory, IntervalCounts},
     demand::{CallCost, DEMAND_SECONDS, DrainEstimate, FunctionBacklog, FunctionLoad, FunctionUsage, WorkerLoad},
     durations::Durations,
-    failure_lines::{FailedCall, FunctionLogs},
+    failure_lines::{FailedCall, FunctionLogs, RefusedRequest},
     redaction::{count_public_segments, redact_path},
     report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
     request_samples::RouteRequest,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
 
-use crate::{Durations, FunctionBacklog, RouteQuery, RouteReport, ServingWorker, WorkerLoad};
+use crate::{Durations, FunctionBacklog, RefusedRequest, RouteQuery, RouteReport, ServingWorker, WorkerLoad};
 
 /// Recent calls of a function, or of a node.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -94,6 +94,9 @@ pub trait ReportSource: Send + Sync {
 
     /// Sets the gauge for autoscalers.
     fn record_wanted_workers(&self, _count: u32) {}
+
+    /// Counts a request to queue a call of this function that was refused for lack of capacity.
+    fn record_refusal(&self, _function: &FunctionName, _request: RefusedRequest<'_>) {}
 
     /// The last 24 hours of the same nodes.
     async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory>;

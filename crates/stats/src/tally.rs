@@ -14,7 +14,10 @@ pub(crate) struct Tally {
     /// The same, of the calls that need a line in their function's log and have got none.
     pub(crate) unlogged: [u64; CallOutcome::NAMES],
     pub(crate) errors: u64,
+    /// Of calls, and of the requests that calls make.
     pub(crate) refusals: u64,
+    /// Refused requests without a line in their function's log.
+    pub(crate) unlogged_requests: u64,
     /// Refusals for lack of capacity. Rate limits and invalid requests have other codes.
     pub(crate) unserved: u64,
     /// Only of calls that ran: refusals take no time, and would hide how slow the others are.
@@ -26,9 +29,13 @@ pub(crate) struct Tally {
 impl Tally {
     pub(crate) fn record(&mut self, outcome: CallOutcome, duration: Duration) {
         self.outcomes[outcome.name_index()] += 1;
-        self.errors += u64::from(outcome.is_error());
-        self.refusals += u64::from(matches!(outcome, CallOutcome::Refused(_)));
-        if let CallOutcome::Refused(Code::Overloaded | Code::DeadlineExceeded | Code::Unavailable) = outcome {
+        // Such as a subscriber for whom the gateway has no room, after the function has admitted it.
+        let is_late_refusal = outcome == CallOutcome::Failed(Code::Overloaded);
+        self.errors += u64::from(outcome.is_error() && !is_late_refusal);
+        self.refusals += u64::from(is_late_refusal || matches!(outcome, CallOutcome::Refused(_)));
+        if is_late_refusal
+            || matches!(outcome, CallOutcome::Refused(Code::Overloaded | Code::DeadlineExceeded | Code::Unavailable))
+        {
             self.unserved += 1;
         }
         if outcome.has_run() {
@@ -47,6 +54,7 @@ impl Tally {
         }
         self.errors += other.errors;
         self.refusals += other.refusals;
+        self.unlogged_requests += other.unlogged_requests;
         self.unserved += other.unserved;
         self.durations.add(&other.durations);
         self.total_us = self.total_us.saturating_add(other.total_us);

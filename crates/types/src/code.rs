@@ -57,6 +57,11 @@ pub struct CodeProperties {
 }
 
 impl Code {
+    /// Whether a binding with this error would serve the request with more room: in a queue, a pool or a quota.
+    pub const fn is_lack_of_capacity(self) -> bool {
+        matches!(self, Self::Overloaded | Self::RateLimited)
+    }
+
     /// All codes, in declaration order.
     pub const ALL: [Self; 14] = [
         Self::BadRequest,

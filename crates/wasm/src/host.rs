@@ -10,7 +10,7 @@ use http::HeaderName;
 use onrush_cache::{FunctionCache, FunctionCaches};
 use onrush_invoke::{ParentCall, headers::depth::raise_depth};
 use onrush_kv::StoreError;
-use onrush_runtime::{Artifact, CallLife, CallStopped, GuestLog, LineWriter};
+use onrush_runtime::{Artifact, CallLife, CallStopped, GuestLog, LineWriter, RunningStep, StepEnd, StepName};
 use onrush_store_api::{ClusterState, HeldBodies};
 use onrush_types::{InvocationId, LogStream, RuntimeKind};
 use wasmtime::{
@@ -184,6 +184,11 @@ impl Host {
         self.hooks.life = Some(life);
     }
 
+    /// Begins a step of the current call.
+    pub(crate) fn start_step(&self, name: StepName) -> GuestStep {
+        self.hooks.start_step(name)
+    }
+
     /// See [`CallLife::begin_effect`].
     pub(crate) fn begin_effect(&self) -> Result<(), CallStopped> {
         self.hooks.begin_effect()
@@ -298,7 +303,35 @@ fn without_task(response: http::Response<WasiBody>) -> (http::Response<WasiBody>
     (response, Box::new(ready(Ok(()))))
 }
 
+/// Scripts show errors as text, so they get the reason. Components match on the code.
+fn to_guest_error(error: EgressError, is_script: bool) -> HttpError {
+    match error.error {
+        HttpError::HttpRequestDenied | HttpError::ConnectionLimitReached if is_script => {
+            HttpError::InternalError(Some(error.reason))
+        }
+        code => code,
+    }
+}
+
+/// A step of a guest's call, with the log that learns of its refusal.
+pub(crate) struct GuestStep {
+    step: RunningStep,
+    log: Arc<dyn GuestLog>,
+    invocation: Option<InvocationId>,
+}
+
+impl GuestStep {
+    pub(crate) fn finish(self, end: StepEnd) {
+        self.step.finish(end, &*self.log, self.invocation);
+    }
+}
+
 impl HttpHooks {
+    fn start_step(&self, name: StepName) -> GuestStep {
+        let step = RunningStep::start(self.life.as_ref(), name);
+        GuestStep { step, log: Arc::clone(&self.log), invocation: self.invocation }
+    }
+
     fn begin_effect(&self) -> Result<(), CallStopped> {
         self.life.as_deref().map_or(Ok(()), CallLife::begin_effect)
     }
@@ -320,17 +353,27 @@ impl WasiHttpHooks for HttpHooks {
             // The script closes the request without waiting for a response.
             return Box::new(ready(Err(HttpError::ConnectionTerminated)));
         }
+        let is_for_state = is_state_request(request.uri());
+        let name = match is_for_state {
+            true => StepName::of_binding(request.method(), request.uri().path()),
+            false => Some(StepName::of_fetch(request.method(), request.uri())),
+        };
+        let step = name.map(|name| self.start_step(name));
+        let finish_step = move |end| step.into_iter().for_each(|step| step.finish(end));
         if is_cache_request(request.uri()) {
             let cache = Arc::clone(&self.cache);
             let started = self.call.started;
-            return Box::new(async move { Ok(without_task(cache.answer(request, started).await)) });
+            return Box::new(async move {
+                let response = cache.answer(request, started).await;
+                finish_step(StepEnd::of_response(&response));
+                Ok(without_task(response))
+            });
         }
 
         let log = self.log.clone();
         let invocation = self.invocation;
         let egress = self.egress.clone();
         let state = self.state.clone();
-        let is_for_state = is_state_request(request.uri());
         let instance = if is_for_state { Arc::downgrade(self.liveness.get_or_insert_default()) } else { Weak::new() };
         let held = (is_for_state && is_script).then(|| Arc::clone(self.held_bodies.get_or_insert_default()));
         let parent = self.call.clone();
@@ -347,21 +390,13 @@ impl WasiHttpHooks for HttpHooks {
                 Some(egress) => egress.send(request, options.unwrap_or_default(), sent_before).await,
                 None => Err(EgressError::without_egress()),
             };
-            match sent {
-                Ok(response) => Ok(without_task(response)),
-                Err(error) => {
-                    let outcome = if error.is_refusal() { "is denied" } else { "failed" };
-                    let text = format!("outbound HTTP to '{host}' {outcome}: {}", error.reason);
-                    log.line(invocation, LogStream::Platform, &text);
-                    Err(match error.error {
-                        // Scripts show errors as text, so they get the reason. Components match on the code.
-                        HttpError::HttpRequestDenied | HttpError::ConnectionLimitReached if is_script => {
-                            HttpError::InternalError(Some(error.reason))
-                        }
-                        code => code,
-                    })
-                }
-            }
+            finish_step(sent.as_ref().map_or(StepEnd::Failed, StepEnd::of_response));
+            sent.map(without_task).map_err(|error| {
+                let outcome = if error.is_refusal() { "is denied" } else { "failed" };
+                let text = format!("outbound HTTP to '{host}' {outcome}: {}", error.reason);
+                log.line(invocation, LogStream::Platform, &text);
+                to_guest_error(error, is_script)
+            })
         })
     }
 

@@ -7,7 +7,7 @@ pub(crate) mod route_secrets; // what routes hide of a path
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use futures::{
 use onrush_catalog::{LogLineStream, LogQuery};
 use onrush_runtime::GuestLog;
 use onrush_seams::WallClock;
+use onrush_stats::{CallStats, RefusedRequest};
 use onrush_types::{Code, CodedError, FunctionName, InvocationId, LogLine, LogStream, VersionNumber};
 use parking_lot::Mutex;
 use tokio::{
@@ -47,6 +48,8 @@ pub(crate) struct LogRing {
     state: Mutex<LogState>,
     archive: Option<Arc<LogArchive>>,
     line_added: Notify,
+    /// The numbers of this node by function, which limit the lines about refusals.
+    pub(crate) calls: OnceLock<Arc<CallStats>>,
 }
 
 #[derive(Default)]
@@ -85,7 +88,7 @@ impl LogRing {
         let archive = directory.map(|directory| LogArchive::new(directory, config.clone()));
         let unwritten = (archive.is_some() && config.disk_bytes.0 > 0).then(UnwrittenLines::default);
         let state = Mutex::new(LogState { unwritten, ..LogState::default() });
-        Arc::new(Self { config, node_name, clock, state, archive, line_added: Notify::new() })
+        Arc::new(Self { config, node_name, clock, state, archive, line_added: Notify::new(), calls: OnceLock::new() })
     }
 
     /// Writes new lines to the disk, until it is dropped.
@@ -290,6 +293,12 @@ impl GuestLog for VersionLog {
         }
         self.ring.state.lock().push(Arc::new(line), &self.ring.config);
         self.ring.line_added.notify_one();
+    }
+
+    fn count_refusal(&self, request: RefusedRequest<'_>) {
+        if let Some(calls) = self.ring.calls.get() {
+            calls.record_refusal(&self.function, self.version, request);
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use onrush_async_calls::{
     record::{CallEnd, StoredCall, StoredRequest},
 };
 use onrush_invoke::Body;
-use onrush_stats::DrainEstimate;
+use onrush_stats::{DrainEstimate, RefusedRequest, StepKind};
 use onrush_store_api::verify_body;
 use onrush_types::{Code, FunctionName, FunctionRef, InvocationId, Label};
 
@@ -72,7 +72,14 @@ impl Api {
         let mut request = request.map_err(|error| ApiError::new(error.code, error.message()))?;
         request.headers_mut().extend(reserved);
         let options = CallOptions { caller: Some(idempotency_scope()), ..options };
-        Ok(self.deps.calls.accept(NewCall { id, function, request, event, options }).await?)
+        let name = function.function.clone();
+        let accepted = self.deps.calls.accept(NewCall { id, function, request, event, options }).await;
+        accepted.map_err(ApiError::from).inspect_err(|ApiError { code, .. }| {
+            if code.is_lack_of_capacity() {
+                let request = RefusedRequest { invocation: Some(id), kind: StepKind::Queue, detail: "", code: *code };
+                self.deps.reports.record_refusal(&name, request);
+            }
+        })
     }
 
     /// A call by its id, after waiting for its end for up to `wait`.

@@ -4,13 +4,15 @@
 use std::{future::ready, marker::PhantomData};
 
 use onrush_kv::StoreError;
+use onrush_runtime::{StepEnd, StepName};
+use onrush_stats::StepKind;
 use wasmtime::{
     StoreContextMut,
     component::{Accessor, ComponentNamedList, Lift, Linker, LinkerInstance, Lower, Resource, ResourceType},
 };
 
 use super::Bucket;
-use crate::host::Host;
+use crate::host::{GuestStep, Host};
 
 /// The type of an interface's errors.
 pub(super) trait InterfaceError: Lower + 'static {
@@ -29,12 +31,14 @@ impl InterfaceError for String {
 /// field in its place, each function would be compiled in both forms.
 pub(super) struct Interface<'a, E, const IS_ASYNC: bool = false> {
     pub(super) linker: LinkerInstance<'a, Host>,
+    kind: StepKind,
     error: PhantomData<E>,
 }
 
 impl<'a, E: InterfaceError, const IS_ASYNC: bool> Interface<'a, E, IS_ASYNC> {
     pub(super) fn new(linker: &'a mut Linker<Host>, name: &str) -> wasmtime::Result<Self> {
-        Ok(Self { linker: linker.instance(name)?, error: PhantomData })
+        let kind = if name.starts_with("wasi:blobstore") { StepKind::Objects } else { StepKind::Keys };
+        Ok(Self { linker: linker.instance(name)?, kind, error: PhantomData })
     }
 
     /// Adds a function that opens a store.
@@ -92,6 +96,9 @@ impl<'a, E: InterfaceError, const IS_ASYNC: bool> Interface<'a, E, IS_ASYNC> {
         R: Lower + 'static,
         F: Future<Output = Result<R, StoreError>> + Send + 'static,
     {
+        // Without the `[method]bucket.` before it.
+        let step = StepName::of_interface(self.kind, name.rsplit('.').next().unwrap_or(name).into());
+        let begin = move |host: &mut Host, arguments: P| Ok((begin(host, arguments)?, host.start_step(step.clone())));
         if IS_ASYNC {
             return self.linker.func_wrap_concurrent(name, move |accessor: &Accessor<Host>, arguments: P| {
                 let operation = accessor.with(|mut access| begin(access.data_mut(), arguments));
@@ -105,10 +112,13 @@ impl<'a, E: InterfaceError, const IS_ASYNC: bool> Interface<'a, E, IS_ASYNC> {
 }
 
 /// Waits for an operation. An error that the guest cannot handle ends the call.
-async fn finish<E, R, F>(operation: wasmtime::Result<F>) -> wasmtime::Result<(Result<R, E>,)>
+async fn finish<E, R, F>(operation: wasmtime::Result<(F, GuestStep)>) -> wasmtime::Result<(Result<R, E>,)>
 where
     E: InterfaceError,
     F: Future<Output = Result<R, StoreError>>,
 {
-    Ok((operation?.await.map_err(E::convert),))
+    let (operation, step) = operation?;
+    let result = operation.await;
+    step.finish(result.as_ref().map_or_else(|error| StepEnd::Error(error.code()), |_| StepEnd::Done));
+    Ok((result.map_err(E::convert),))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use onrush_catalog::Catalog;
 use onrush_runtime::GuestLog;
-use onrush_stats::count_public_segments;
+use onrush_stats::{RefusedRequest, count_public_segments};
 use onrush_types::{FunctionName, InvocationId, LogStream, PathSegment, RouteSpec, segments};
 use tokio::sync::watch;
 
@@ -18,6 +18,10 @@ pub(crate) struct RoutedLog {
 impl GuestLog for RoutedLog {
     fn line(&self, invocation: Option<InvocationId>, stream: LogStream, text: &str) {
         self.log.line(invocation, stream, text);
+    }
+
+    fn count_refusal(&self, request: RefusedRequest<'_>) {
+        self.log.count_refusal(request);
     }
 
     fn count_public_segments(&self, path: &str) -> usize {

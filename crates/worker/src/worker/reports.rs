@@ -14,6 +14,7 @@ impl Worker {
     /// Connects the worker with the numbers of the calls that its node takes from clients, in both directions.
     pub fn connect_stats(self: &Arc<Self>, calls: &Arc<CallStats>) {
         calls.connect_logs(Box::new(WorkerLogs(Arc::downgrade(self))));
+        self.logs.calls.get_or_init(|| Arc::clone(calls));
     }
 
     /// The log lines of a function on this node.
