@@ -65,7 +65,10 @@ impl Platform for Api {
         {
             let response = Box::pin(pictures.answer_function(&caller.name, &caller.spec, &path, request)).await;
             return response.unwrap_or_else(|error| {
-                ApiError::new(error.code, error.message().to_owned()).into_response().map(request_body)
+                let mut response = ApiError::new(error.code, error.message().to_owned()).into_response();
+                let wait = error.retry_after.map(|wait| (header::RETRY_AFTER, wait.as_secs().max(1).into()));
+                response.headers_mut().extend(wait);
+                response.map(request_body)
             });
         }
         parent.propagate(request.headers_mut());

@@ -15,6 +15,7 @@ use onrush_invoke::{
     Body, CallTarget, Invocation, Invoke, InvokeError, InvokeFuture, LoadSource, Reached, Reply, announced_length,
     box_future,
 };
+use onrush_types::Label;
 use parking_lot::Mutex;
 use tokio::sync::{
     mpsc::{self, error::TrySendError},
@@ -46,6 +47,8 @@ pub struct HostDependencies {
     pub worker: Arc<dyn Invoke>,
     /// The worker's load, for replies.
     pub load: LoadSource,
+    /// Learns of each picture of a namespace that is refused, and that more workers would have made.
+    pub count_shed: Box<dyn Fn(&Label) + Send + Sync>,
     /// The name of this node, for replies.
     pub node: Arc<str>,
     /// Keeps the results.

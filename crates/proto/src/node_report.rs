@@ -137,6 +137,7 @@ fn encode_worker_load(worker: WorkerLoad) -> wire::WorkerLoad {
         concurrency: load.concurrency,
         stalled: load.is_stalled,
         has_refusals: load.has_refusals,
+        shed_per_s: load.shed_per_s,
         used_cores: load.usage.cores,
         memory_bytes: load.usage.memory_bytes,
         running_calls: load.usage.running,
@@ -165,6 +166,7 @@ fn decode_worker_load(worker: wire::WorkerLoad) -> WorkerLoad {
             concurrency: load.concurrency,
             is_stalled: load.stalled,
             has_refusals: load.has_refusals,
+            shed_per_s: load.shed_per_s,
             usage: FunctionUsage {
                 cores: load.used_cores,
                 memory_bytes: load.memory_bytes,
@@ -265,6 +267,7 @@ mod tests {
             concurrency: Some(0),
             is_stalled: true,
             has_refusals: true,
+            shed_per_s: 2.5,
             usage: FunctionUsage {
                 cores: 0.5,
                 memory_bytes: 9,

@@ -37,6 +37,8 @@ pub struct FunctionLoad {
     pub concurrency: Option<u32>,
     /// Whether this worker has refused calls of it. Without that, its refusals are the work of a route's filters.
     pub has_refusals: bool,
+    /// Calls per second that were turned away before they reached this worker's queue, as pictures are.
+    pub shed_per_s: f64,
     /// Its calls time out while they wait for something, which more permits would not change.
     pub is_stalled: bool,
     /// For people.

@@ -134,7 +134,8 @@ impl FunctionDemand<'_> {
         let running: f64 = self.loads.iter().map(|load| load.running).sum();
         let Some(cost) = self.cost(computing, running) else { return Resources { cores: 0.0, permits: running } };
 
-        let mut wanted = running;
+        let shed_per_s: f64 = self.loads.iter().map(|load| load.shed_per_s).sum();
+        let mut wanted = running + shed_per_s * cost.run_seconds;
         if self.loads.iter().any(|load| load.has_refusals) {
             wanted += self.unserved_per_s * cost.run_seconds;
         }

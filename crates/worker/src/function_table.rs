@@ -43,6 +43,8 @@ pub(crate) struct FunctionState {
     pub(crate) unsampled_compute: AtomicU64,
     /// Whether a call was refused since then, or has left the queue without running.
     pub(crate) was_refused: AtomicBool,
+    /// Calls that were turned away since then, before they reached the worker.
+    pub(crate) unsampled_shed: AtomicU64,
     /// How long a call computes in total.
     pub(crate) compute_time: MovingAverage,
     /// How long a call computes until it pauses.
@@ -187,6 +189,7 @@ impl FunctionState {
             concurrency_cap: AtomicUsize::new(usize::MAX),
             adaptive_limit: AdaptiveLimit::default(),
             unsampled_compute: AtomicU64::new(0),
+            unsampled_shed: AtomicU64::new(0),
             was_refused: AtomicBool::new(false),
             compute_time: MovingAverage::default(),
             slice_time: MovingAverage::default(),

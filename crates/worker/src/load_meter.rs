@@ -108,6 +108,7 @@ impl LoadMeter {
             permit_share: instances.min(self.limits.function_permits) as f64 / self.limits.capacity.permits as f64,
             concurrency: version.concurrency_cap(),
             has_refusals: refused_kinds > 0,
+            shed_per_s: function.unsampled_shed.swap(0, Ordering::Relaxed) as f64 / elapsed.as_secs_f64(),
             is_stalled: function.kinds().any(|kind| kind.adaptive_limit.get() <= self.limits.function_permits / 2),
             usage: FunctionUsage {
                 cores: usage.computing.div_duration_f64(elapsed),
@@ -162,6 +163,7 @@ fn average(recent: &VecDeque<Option<FunctionLoad>>) -> Option<FunctionLoad> {
         computing: active().map(|load| load.computing).sum::<f64>() / DEMAND_SECONDS as f64,
         running: active().map(|load| load.running).sum::<f64>() / DEMAND_SECONDS as f64,
         cost: mean_cost(active().filter_map(|load| load.cost)),
+        shed_per_s: active().map(|load| load.shed_per_s).sum::<f64>() / DEMAND_SECONDS as f64,
         has_refusals: active().any(|load| load.has_refusals),
         usage: recent.back()?.as_ref().map(|load| load.usage).unwrap_or_default(),
         ..active().next_back()?.clone()

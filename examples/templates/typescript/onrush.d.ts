@@ -91,6 +91,8 @@ interface OnrushError extends Error {
   readonly status: number;
   /** Whether the request may have taken effect. */
   readonly outcomeUnknown: boolean;
+  /** With `overloaded` and `rate_limited`: the seconds after which the request may succeed. */
+  readonly retryAfter?: number;
   /** The id of a failed call, as in the logs. */
   readonly invocation?: string;
 }

@@ -14,7 +14,7 @@ use onrush_pictures::{
     ServiceDependencies, SourceReader, component_spec, write_component,
 };
 use onrush_system::DiskReserve;
-use onrush_types::{ArtifactRef, FunctionName};
+use onrush_types::{ArtifactRef, FunctionName, Label};
 use onrush_worker::{PictureComponent, Worker};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -49,7 +49,11 @@ impl PictureDependencies {
         let open = Arc::new(move || write_component(&directory.lock()));
         worker.use_picture_component(PictureComponent { name: COMPONENT_NAME.parse()?, spec: component_spec, open });
 
+        let (counting, name) = (Arc::clone(worker), COMPONENT_NAME.parse::<Label>()?);
+        let count_shed =
+            move |namespace: &Label| counting.count_shed_call(&FunctionName::new(namespace.clone(), name.clone()));
         Ok(PictureHost::new(HostDependencies {
+            count_shed: Box::new(count_shed),
             next,
             worker: worker.clone(),
             load: load_source(worker),

@@ -58,7 +58,7 @@ impl Waiter {
     /// Not with `overloaded`, for which the router would have another node decode the source too.
     pub(super) fn refuse(self) {
         let error = InvokeError::refused(Code::RateLimited, "too many variants of this picture are waiting");
-        self.reply.send(Err(error.into())).ok();
+        self.reply.send(Err(error.retry_after(UPLOAD_TIME).into())).ok();
     }
 }
 
@@ -219,6 +219,7 @@ impl SourceTask {
         // A card takes two calls: one for its photo, and one for the SVG.
         let max_wait = if request.is_nested { MAX_WAIT / 2 } else { MAX_WAIT };
         let sent = self.host.queues.run(namespace, max_wait, request.send(&*self.host.deps.worker)).await;
+        let sent = sent.inspect_err(|_| (self.host.deps.count_shed)(namespace));
         match sent.unwrap_or_else(|refusal| Err(refusal.into())) {
             Ok(rendered) => self.finish(rendered, input, batch, &mark).await,
             Err(PictureError::Failed(error)) if error.code == Code::Behind => self.hand_over(error, &batch),

@@ -23,6 +23,7 @@ fn waiting(running: f64) -> FunctionLoad {
         permit_share: 0.75,
         concurrency: None,
         has_refusals: true,
+        shed_per_s: 0.0,
         is_stalled: false,
         usage: FunctionUsage::default(),
     }
@@ -90,6 +91,7 @@ fn workers_are_wanted_for_what_runs_and_what_is_refused() {
         ("idle", one_lasting(computing(0.0)), 0),
         ("at the target", one_lasting(computing(1.6)), 0),
         ("full without refusals", one_lasting(computing(2.0)), 1),
+        ("ten slots of pictures asked for", one_lasting(FunctionLoad { shed_per_s: 800.0, ..computing(2.0) }), 6),
         ("ten slots asked for", one_lasting(computing(2.0)).with_refusals(800.0), 6),
         (
             "the same when they are served",

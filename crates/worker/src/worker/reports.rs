@@ -1,6 +1,6 @@
 //! What a worker tells about its calls.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, atomic::Ordering::Relaxed};
 
 use onrush_catalog::{LogLineStream, LogQuery};
 use onrush_invoke::CallTarget;
@@ -15,6 +15,11 @@ impl Worker {
     pub fn connect_stats(self: &Arc<Self>, calls: &Arc<CallStats>) {
         calls.connect_logs(Box::new(WorkerLogs(Arc::downgrade(self))));
         self.logs.calls.get_or_init(|| Arc::clone(calls));
+    }
+
+    /// Counts as demand a call that was turned away before it reached this worker.
+    pub fn count_shed_call(&self, function: &FunctionName) {
+        self.admission.function(function).unsampled_shed.fetch_add(1, Relaxed);
     }
 
     /// The log lines of a function on this node.

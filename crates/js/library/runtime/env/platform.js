@@ -15,14 +15,19 @@ export class OnrushError extends Error {
   /**
    * @param {number} status
    * @param {ErrorDocument} document
+   * @param {string | null} [retryAfter] the response's header of that name
    */
-  constructor(status, { code, message, outcome, invocation }) {
+  constructor(status, { code, message, outcome, invocation }, retryAfter) {
     super(`${code}: ${message}`);
     this.code = code;
     this.status = status;
     /** Whether the request may have taken effect. */
     this.outcomeUnknown = code === "outcome_unknown" || outcome === "unknown";
     if (invocation) this.invocation = invocation;
+    if (code === "overloaded" || code === "rate_limited") {
+      /** The seconds after which the request may succeed. */
+      this.retryAfter = Number(retryAfter) || 1;
+    }
   }
 }
 
@@ -78,19 +83,20 @@ export async function discard(response) {
   return null;
 }
 
-/** @param {{ status: number, text(): Promise<string> }} response */
+/** @param {Pick<Response, "status" | "headers" | "text">} response */
 export async function readError(response) {
-  return parseError(response.status, await response.text());
+  return parseError(response.status, await response.text(), response.headers.get("retry-after"));
 }
 
 /**
  * @param {number} status
  * @param {string} text
+ * @param {string | null} [retryAfter]
  */
-export function parseError(status, text) {
+export function parseError(status, text, retryAfter) {
   try {
     const document = JSON.parse(text);
-    if (typeof document.code === "string") return new OnrushError(status, document);
+    if (typeof document.code === "string") return new OnrushError(status, document, retryAfter);
   } catch {
     // Not an error of Onrush.
   }
