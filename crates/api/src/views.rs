@@ -3,6 +3,7 @@
 mod alias;
 mod app;
 mod async_call;
+mod call_sample;
 mod command;
 mod database;
 mod enums; // the values of states and kinds, for the schemas
@@ -26,6 +27,7 @@ pub use self::{
         AsyncCallPageView, AsyncCallView, BacklogView, DeadLettersView, FailedAttemptView, HeldWorkView,
         KeyBacklogView, StoredRequestView,
     },
+    call_sample::{CallSampleView, CallSamplesView, CallStepView},
     command::{CommandEventView, CommandView, TerminalView},
     database::{DatabaseView, MigratedView, MigrationsView},
     route::{FilterView, ParameterView, RouteSetView, RouteView},

@@ -7,7 +7,9 @@ use futures::future::join_all;
 use metrics::{describe_gauge, gauge};
 use onrush_catalog::serves;
 use onrush_proto::control::LocalNode as _;
-use onrush_stats::{DayHistory, NodeReport, RefusedRequest, ReportSource, RouteQuery, RouteReport, ServingWorker};
+use onrush_stats::{
+    DayHistory, FunctionSamples, NodeReport, RefusedRequest, ReportSource, RouteQuery, RouteReport, ServingWorker,
+};
 use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
 use tokio::time::timeout;
 
@@ -57,6 +59,13 @@ impl ReportSource for ClusterControl {
             .into_iter()
             .map(|id| async move { Some((id, timeout(DAY_TIMEOUT, self.peers.report_day(id)).await.ok()??)) });
         join_all(days).await.into_iter().flatten().chain([(self.me, self.local.report_day())]).collect()
+    }
+
+    async fn collect_samples(&self, function: &FunctionName) -> BTreeMap<NodeId, FunctionSamples> {
+        let samples = self.other_live_nodes().into_iter().map(|id| async move {
+            Some((id, timeout(DAY_TIMEOUT, self.peers.report_samples(id, function)).await.ok()??))
+        });
+        join_all(samples).await.into_iter().flatten().chain([(self.me, self.local.report_samples(function))]).collect()
     }
 
     async fn collect_routes(&self, query: &RouteQuery) -> BTreeMap<NodeId, RouteReport> {

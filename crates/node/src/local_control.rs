@@ -18,9 +18,9 @@ use onrush_proto::control::{IssuedCertificate, LocalNode};
 use onrush_router::Router;
 use onrush_seams::WallClock;
 use onrush_sql::Databases;
-use onrush_stats::{CallStats, DayHistory, NodeReport, RouteQuery, RouteReport};
+use onrush_stats::{CallStats, DayHistory, FunctionSamples, NodeReport, RouteQuery, RouteReport};
 use onrush_trust::PrivateNetwork;
-use onrush_types::{Code, CodedError, MemberReport, NodeId, Revision};
+use onrush_types::{Code, CodedError, FunctionName, MemberReport, NodeId, Revision};
 use onrush_worker::Worker;
 use tokio::{
     sync::watch,
@@ -138,6 +138,10 @@ impl LocalNode for LocalControl {
 
     fn report_routes(&self, query: &RouteQuery) -> RouteReport {
         self.calls.report_routes(query, self.clock.now_ms())
+    }
+
+    fn report_samples(&self, function: &FunctionName) -> FunctionSamples {
+        self.worker.samples(function)
     }
 
     fn inspect(&self) -> MemberReport {

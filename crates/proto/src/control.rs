@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use onrush_catalog::{AuditQuery, AuditStream, LogLineStream, LogQuery, Readiness, VersionName};
-use onrush_stats::{DayHistory, NodeReport, RouteQuery, RouteReport};
+use onrush_stats::{DayHistory, FunctionSamples, NodeReport, RouteQuery, RouteReport};
 use onrush_types::{
     ClusterId, CodedError, FunctionName, InvocationId, LogLine, LogStream, MemberReport, NodeId, Revision,
     VersionNumber, to_millis,
@@ -72,6 +72,11 @@ pub trait LocalNode: Send + Sync {
     /// The requests on this node's routes.
     fn report_routes(&self, _query: &RouteQuery) -> RouteReport {
         RouteReport::default()
+    }
+
+    /// The slowest and the failed calls of a function on this node.
+    fn report_samples(&self, _function: &FunctionName) -> FunctionSamples {
+        FunctionSamples::default()
     }
 
     /// This node's replicas, running calls and clock.
@@ -194,6 +199,15 @@ impl node_control_server::NodeControl for ControlService {
         let query = RouteQuery::decode(&request.into_inner().json);
         let query = query.ok_or_else(|| Status::invalid_argument("invalid query of routes"))?;
         Ok(Response::new(wire::RouteReport { json: self.node.report_routes(&query).encode().into() }))
+    }
+
+    async fn report_samples(
+        &self,
+        request: Request<wire::FunctionName>,
+    ) -> Result<Response<wire::SampleReport>, Status> {
+        check_identity(&request, self.cluster, self.me)?;
+        let function = decode_name(Some(request.into_inner()))?;
+        Ok(Response::new(wire::SampleReport { json: self.node.report_samples(&function).encode().into() }))
     }
 
     async fn inspect(&self, request: Request<wire::ReportRequest>) -> Result<Response<wire::MemberReport>, Status> {
@@ -329,6 +343,12 @@ impl ControlClient {
     pub async fn report_routes(&self, node: NodeId, query: &RouteQuery) -> Option<RouteReport> {
         let request = wire::RouteQuery { json: query.encode().into() };
         RouteReport::decode(&self.client(node).ok()?.report_routes(request).await.ok()?.into_inner().json)
+    }
+
+    /// See [`LocalNode::report_samples`]. None if the node does not answer.
+    pub async fn report_samples(&self, node: NodeId, function: &FunctionName) -> Option<FunctionSamples> {
+        let reply = self.client(node).ok()?.report_samples(encode_name(function)).await.ok()?;
+        FunctionSamples::decode(&reply.into_inner().json)
     }
 
     /// See [`LocalNode::inspect`].

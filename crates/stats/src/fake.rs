@@ -3,10 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use onrush_types::{Label, NodeId};
+use onrush_types::{FunctionName, Label, NodeId};
 use parking_lot::Mutex;
 
-use crate::{CallStats, NodeReport, ReportSource, RouteQuery, RouteReport, RouteRequest, ServingWorker};
+use crate::{
+    CallStats, FunctionSamples, NodeReport, ReportSource, RouteQuery, RouteReport, RouteRequest, ServingWorker,
+};
 
 /// A `GET` from 192.0.2.7 without a referrer, which is always sampled.
 pub fn route_request(path: &str, status: u16) -> RouteRequest<'_> {
@@ -48,6 +50,10 @@ impl ReportSource for FakeReports {
     }
 
     async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory> {
+        BTreeMap::new()
+    }
+
+    async fn collect_samples(&self, _: &FunctionName) -> BTreeMap<NodeId, FunctionSamples> {
         BTreeMap::new()
     }
 

@@ -4,6 +4,7 @@
 //! Knows: how calls are counted cheaply, for how long they are remembered, and how many functions have numbers of their
 //! own.
 //! Does not know: what a call is, where it runs, how nodes exchange their reports.
+mod call_samples; // the slowest and the failed calls of each function (pure)
 mod call_stats; // the calls of one node; start reading here
 mod call_step; // the requests that a call makes
 mod day; // the last 24 hours by function (pure)
@@ -27,6 +28,7 @@ mod top_report; // what nodes tell each other about frequent values
 mod wanted_workers; // the signal for autoscalers (pure)
 
 pub use self::{
+    call_samples::{CallSample, CallSamples, FunctionSamples, SLOW_CALL},
     call_stats::{CallStats, EndedCall},
     call_step::{CallStep, CallSteps, StepKind},
     day::{DAY_INTERVAL_MS, DAY_INTERVALS, DayHistory, IntervalCounts},

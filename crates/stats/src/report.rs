@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
 
-use crate::{Durations, FunctionBacklog, RefusedRequest, RouteQuery, RouteReport, ServingWorker, WorkerLoad};
+use crate::{
+    Durations, FunctionBacklog, FunctionSamples, RefusedRequest, RouteQuery, RouteReport, ServingWorker, WorkerLoad,
+};
 
 /// Recent calls of a function, or of a node.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -100,6 +102,9 @@ pub trait ReportSource: Send + Sync {
 
     /// The last 24 hours of the same nodes.
     async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory>;
+
+    /// The slowest and the failed calls of a function, from the same nodes. Nodes with an older build are missing.
+    async fn collect_samples(&self, function: &FunctionName) -> BTreeMap<NodeId, FunctionSamples>;
 
     /// The requests on the routes of the same nodes. Nodes with an older build are missing.
     async fn collect_routes(&self, query: &RouteQuery) -> BTreeMap<NodeId, RouteReport>;

@@ -46,5 +46,5 @@ pub use self::{
     config::{Config, LogConfig},
     logs::LogDirectory,
     version_cache::PictureComponent,
-    worker::{RunError, Worker, WorkerDependencies},
+    worker::{RunError, StepSink, Worker, WorkerDependencies},
 };

@@ -44,7 +44,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct LogRing {
     config: LogConfig,
     node_name: Arc<str>,
-    clock: Arc<dyn WallClock>,
+    pub(crate) clock: Arc<dyn WallClock>,
     state: Mutex<LogState>,
     archive: Option<Arc<LogArchive>>,
     line_added: Notify,

@@ -9,15 +9,16 @@ use futures::FutureExt as _;
 use http::{Method, Response};
 use onrush_catalog::{ArtifactStore, Catalog, Readiness};
 use onrush_invoke::{
-    Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, PermitPeer, Reached,
-    Reply, UPGRADE, WorkerTiming, box_future, to_micros_u32,
+    Body, CallTarget, EarlierVersion, Invocation, Invoke, InvokeError, InvokeFuture, LoadReport, PermitPeer, Reply,
+    UPGRADE, box_future, to_micros_u32,
 };
 use onrush_runtime::{CallLife, Prepared, Runtime};
 use onrush_seams::WallClock;
-use onrush_stats::{CallStats, StartFailure, WorkerLoad};
+use onrush_stats::{CallSamples, CallStats, StartFailure, WorkerLoad};
 use onrush_trust::Vault;
 use onrush_types::{ClusterView, Code, FunctionName, FunctionSpec, NodeId, Origin, VersionNumber};
-use tokio::{sync::watch, time::Instant};
+use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::{
     admission::{AdmissionController, AdmissionRequest, QueueReservation, is_recursive, nested_depth},
@@ -33,18 +34,20 @@ use crate::{
     refusal::deadline_error,
     reply_length::check_reply_length,
     secrets::SecretSource,
-    ticket::Ticket,
     upload::{ReadAheadBytes, Upload},
     version_cache::{CachedVersion, PictureComponent, PrepareResources, VersionCache},
     version_fallback::ReadyVersion,
 };
 
 mod background;
+mod call_progress; // how far a call has got
 mod loans; // permits that are borrowed from other workers, or lent to them
 mod reports; // what the worker tells about its calls: logs, samples, usage
+mod sampled_call; // describes a call that was slow or has failed
 mod shares; // when a call may run on this node's own share of a cap
 
-pub use self::background::RunError;
+pub use self::{background::RunError, sampled_call::StepSink};
+use self::{call_progress::CallProgress, sampled_call::SampledCall};
 
 /// What a [`Worker`] needs from the node.
 pub struct WorkerDependencies {
@@ -90,6 +93,8 @@ pub struct Worker {
     logs: Arc<LogRing>,
     metrics: Arc<WorkerMetrics>,
     stats: Arc<CallStats>,
+    samples: Mutex<CallSamples>,
+    step_sink: OnceLock<Arc<dyn StepSink>>,
 }
 
 impl Worker {
@@ -125,6 +130,8 @@ impl Worker {
             metrics,
             // Gateways count by function.
             stats: CallStats::new(0),
+            samples: Mutex::default(),
+            step_sink: OnceLock::new(),
         };
         worker.refresh_nodes();
         Arc::new(worker)
@@ -242,11 +249,10 @@ impl Worker {
 
     /// Serves a call within its deadline, and counts it.
     async fn run_call(&self, call: Invocation) -> Result<Reply, InvokeError> {
-        let started = Instant::now();
-        let progress = CallProgress::default();
+        let progress = CallProgress::start();
         let outcome = call.deadline.bound(self.serve(call, &progress)).await;
         let mut outcome = outcome.unwrap_or_else(|_| Err(deadline_error(progress.reached())));
-        let elapsed = started.elapsed();
+        let elapsed = progress.started.elapsed();
         self.metrics.count_call(outcome.as_ref().err().map(|error| error.code));
         let ending = outcome.as_ref().map_or_else(InvokeError::outcome, Reply::outcome);
         self.stats.record(None, ending, elapsed);
@@ -298,11 +304,14 @@ impl Worker {
         progress.set_admitted(permit.ticket());
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
         // without a detour over the threads that serve sockets.
-        let response = match Upload::attach(&mut call.request, &self.read_ahead) {
-            None => run_guest(CallLife::new(), &**prepared, call, permit).await?,
-            Some(upload) => Box::pin(run_with_upload(&**prepared, call, permit, upload)).await?,
+        let life = CallLife::new();
+        let mut sampled = SampledCall::start(self, &version.definition, progress, &life, &call);
+        let outcome = match Upload::attach(&mut call.request, &self.read_ahead) {
+            None => run_guest(life, &**prepared, call, permit).await,
+            Some(upload) => Box::pin(run_with_upload(life, &**prepared, call, permit, upload)).await,
         };
-        let mut response = self.open_streams.count_response(streams, response)?;
+        sampled.set_outcome(&outcome);
+        let mut response = self.open_streams.count_response(streams, outcome?)?;
         if let Some(earlier_version) = earlier_version {
             response.extensions_mut().insert(earlier_version);
         }
@@ -432,44 +441,14 @@ fn run_guest(
 }
 
 async fn run_with_upload(
+    life: Arc<CallLife>,
     prepared: &dyn Prepared,
     call: Invocation,
     permit: CallPermit,
     upload: Arc<Upload>,
 ) -> Result<Response<Body>, InvokeError> {
-    let life = CallLife::new();
     let reply = run_guest(Arc::clone(&life), prepared, call, permit.with_upload(upload.guard()));
     upload.hold_reply(&life, reply).await
-}
-
-/// How far a call got: needed when its deadline passes.
-#[derive(Default)]
-struct CallProgress {
-    /// Set on admission; holds the ticket if the call was queued.
-    admitted: OnceLock<Option<Arc<Ticket>>>,
-}
-
-impl CallProgress {
-    fn set_admitted(&self, ticket: Option<Arc<Ticket>>) {
-        // A call is admitted once.
-        self.admitted.set(ticket).ok();
-    }
-
-    /// How the time of a call was divided, which took this many microseconds.
-    fn timing(&self, elapsed_us: u32) -> WorkerTiming {
-        let queued_us = match self.admitted.get() {
-            Some(None) => 0,
-            Some(Some(ticket)) if ticket.has_started() => ticket.waited(),
-            // The call was refused.
-            Some(Some(_)) | None => elapsed_us,
-        };
-        WorkerTiming { queued_us, instance_us: elapsed_us.saturating_sub(queued_us) }
-    }
-
-    fn reached(&self) -> Reached {
-        let has_started = |ticket: &Option<Arc<Ticket>>| ticket.as_ref().is_none_or(|ticket| ticket.has_started());
-        if self.admitted.get().is_some_and(has_started) { Reached::MaybeRan } else { Reached::NotSent }
-    }
 }
 
 impl Invoke for Worker {

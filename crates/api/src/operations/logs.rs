@@ -1,11 +1,12 @@
-//! Reading the logs of functions.
+//! Reading the logs of functions, and the samples of their calls.
 
 use futures::{Stream, StreamExt as _, stream};
 use onrush_catalog::{LogLineStream, LogQuery};
+use onrush_stats::FunctionSamples;
 use onrush_types::{CodedError, FunctionName, InvocationId, LogLine, LogStream, VersionNumber};
 
 use super::{acquire_permit, is_built_in, no_function};
-use crate::{Api, ApiError, Operation};
+use crate::{Api, ApiError, Operation, views::CallSamplesView};
 
 /// Number of existing lines per node, unless the request says otherwise.
 pub const DEFAULT_TAIL: u32 = 100;
@@ -40,6 +41,26 @@ impl Api {
             std::future::ready(!line.as_ref().is_ok_and(|line| former_versions.contains(&line.version)))
         });
         Ok(self.stream_log(lines, Some(&namespace), Operation::ReadLogs))
+    }
+
+    /// The slowest and the failed calls of a function on all nodes.
+    pub(crate) async fn call_samples(&self, function: &FunctionName) -> Result<CallSamplesView, ApiError> {
+        self.allow(Some(&function.namespace), Operation::ReadLogs)?;
+        let catalog = self.catalog(false).await?;
+        if !catalog.functions.contains_key(function) {
+            return Err(no_function(function));
+        }
+        let _permit = acquire_permit(&self.stats_readers, "readers of numbers")?;
+        let reports = self.deps.reports.collect_samples(function).await;
+        let missing = catalog.nodes.iter().filter(|(id, node)| node.roles.worker && !reports.contains_key(id));
+        let missing_nodes = missing.map(|(_, node)| node.name.to_string()).collect();
+
+        let removed_version = catalog.retired.get(function).map(|retired| retired.version).unwrap_or_default();
+        let mut all = FunctionSamples::default();
+        let calls = reports.into_values().flat_map(|samples| samples.slowest.into_iter().chain(samples.failed));
+        calls.filter(|call| call.version > removed_version).for_each(|call| all.add(call));
+        let [slowest, failed] = [all.slowest, all.failed].map(|calls| calls.into_iter().map(Into::into).collect());
+        Ok(CallSamplesView { slowest, failed, missing_nodes })
     }
 
     /// New lines would be lost while a long history is sent. Returns the line that tells the reader of the limit.

@@ -15,18 +15,19 @@ use onrush_types::FunctionRef;
 
 use super::{
     endpoint::endpoints,
-    input::{QueryParams, RouteStatsQuery, StatsQuery},
+    input::{PathParams, QueryParams, RouteStatsQuery, StatsQuery},
     openapi::schemas::Errors,
 };
 use crate::{
     Api, ApiError, parse,
-    views::{DayView, RouteStatsView, StatsView},
+    views::{CallSamplesView, DayView, RouteStatsView, StatsView},
 };
 
 endpoints! {
     get_stats => ReadCluster,
     get_day => ReadCluster,
     get_route_stats => ReadCluster,
+    get_call_samples => ReadLogs,
 }
 
 /// Returns rates and latencies of recent calls, for the cluster, its nodes and its functions.
@@ -79,6 +80,18 @@ async fn get_route_stats(
     let namespace = query.namespace.as_deref().map(parse::namespace).transpose()?;
     let name = query.name.as_deref().map(|name| parse::field("name", name)).transpose()?;
     Ok(Json(api.route_stats(query.interval, namespace, name).await?))
+}
+
+/// Returns the slowest and the latest failed calls of a function, with the requests that each has made.
+#[utoipa::path(
+    get, path = "/v1/namespaces/{namespace}/functions/{name}/samples",
+    responses((status = 200, body = CallSamplesView), Errors<400, 404, 503>),
+)]
+async fn get_call_samples(
+    State(api): State<Arc<Api>>,
+    PathParams((namespace, name)): PathParams<(String, String)>,
+) -> Result<Json<CallSamplesView>, ApiError> {
+    Ok(Json(api.call_samples(&parse::function_name(&namespace, &name)?).await?))
 }
 
 #[cfg(test)]

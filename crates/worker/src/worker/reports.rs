@@ -4,10 +4,10 @@ use std::sync::{Arc, Weak, atomic::Ordering::Relaxed};
 
 use onrush_catalog::{LogLineStream, LogQuery};
 use onrush_invoke::CallTarget;
-use onrush_stats::{CallStats, FunctionLogs};
+use onrush_stats::{CallStats, FunctionLogs, FunctionSamples};
 use onrush_types::{FunctionName, InvocationId, LogStream, VersionNumber};
 
-use super::Worker;
+use super::{StepSink, Worker};
 use crate::logs::route_secrets::count_routed_segments;
 
 impl Worker {
@@ -15,6 +15,16 @@ impl Worker {
     pub fn connect_stats(self: &Arc<Self>, calls: &Arc<CallStats>) {
         calls.connect_logs(Box::new(WorkerLogs(Arc::downgrade(self))));
         self.logs.calls.get_or_init(|| Arc::clone(calls));
+    }
+
+    /// Gives the steps of traced calls to this sink. Only the first call has an effect.
+    pub fn connect_traces(&self, sink: Arc<dyn StepSink>) {
+        self.step_sink.get_or_init(|| sink);
+    }
+
+    /// The slowest and the failed calls of a function on this node.
+    pub fn samples(&self, function: &FunctionName) -> FunctionSamples {
+        self.samples.lock().get(function, self.logs.clock.now_ms())
     }
 
     /// Counts as demand a call that was turned away before it reached this worker.
