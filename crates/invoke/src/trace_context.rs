@@ -37,6 +37,11 @@ impl TraceContext {
         context
     }
 
+    /// Whether this value of `traceparent` says that its trace is recorded in any case.
+    pub fn is_sampled(traceparent: &HeaderValue) -> bool {
+        traceparent.to_str().ok().and_then(parse).is_some_and(|(_, _, is_sampled)| is_sampled)
+    }
+
     /// The header for the function.
     fn to_traceparent(self) -> String {
         format!("00-{:032x}-{:016x}-{:02x}", self.trace, self.instance, u8::from(self.is_sampled))

@@ -278,6 +278,9 @@ fn build_worker(
     };
     let worker = Worker::new(base.settings.tune.worker.clone(), parts);
     worker.connect_stats(&base.calls);
+    if let Some(traces) = &base.traces {
+        worker.connect_traces(traces.clone());
+    }
     worker
 }
 

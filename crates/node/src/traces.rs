@@ -13,14 +13,16 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use metrics::Counter;
 use onrush_gateway::{CallRecord, CallSink};
 use onrush_invoke::TraceContext;
 use onrush_seams::{Entropy as _, OsEntropy};
 use onrush_sql::{RequestRecord, RequestSink};
+use onrush_stats::CallSample;
 use onrush_system::LogLimit;
-use onrush_types::Label;
+use onrush_types::{FunctionName, Label};
+use onrush_worker::StepSink;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tokio::{
     sync::{Mutex, mpsc},
@@ -32,7 +34,7 @@ use tracing::warn;
 pub use self::config::{CollectorUrl, TraceConfig};
 use self::{
     collector::{Collector, SEND_TIMEOUT},
-    spans::{build_request, build_spans, build_sql_span},
+    spans::{build_request, build_spans, build_sql_span, build_step_spans},
 };
 use crate::metrics::traced_calls;
 
@@ -131,10 +133,29 @@ impl CallSink for TraceExporter {
     }
 }
 
+/// The trace of a call, with new ids for a span below the function's.
+fn continue_trace(traceparent: &HeaderValue) -> TraceContext {
+    let mut headers = HeaderMap::from_iter([(HeaderName::from_static("traceparent"), traceparent.clone())]);
+    TraceContext::start(&mut headers, 0, || OsEntropy.next_u64())
+}
+
+impl StepSink for TraceExporter {
+    fn wants_steps(&self, traceparent: &HeaderValue, has_failed: bool, duration: Duration) -> bool {
+        has_failed || duration >= self.slow || TraceContext::is_sampled(traceparent)
+    }
+
+    fn record_steps(&self, traceparent: &HeaderValue, function: &FunctionName, call: &CallSample) {
+        let ended_at = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let spans = build_step_spans(function, call, &continue_trace(traceparent), ended_at);
+        if !spans.is_empty() && self.queue.try_send(spans).is_err() {
+            self.dropped.increment(1);
+        }
+    }
+}
+
 impl RequestSink for TraceExporter {
     fn record_request(&self, request: &RequestRecord<'_>) {
-        let mut headers = HeaderMap::from_iter([(HeaderName::from_static("traceparent"), request.traceparent.clone())]);
-        let trace = TraceContext::start(&mut headers, 0, || OsEntropy.next_u64());
+        let trace = continue_trace(request.traceparent);
         if !(trace.is_sampled || request.has_unexpected_error() || request.duration >= self.slow) {
             return;
         }

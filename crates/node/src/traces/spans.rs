@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use onrush_gateway::CallRecord;
-use onrush_invoke::TraceContext;
+use onrush_invoke::{TraceContext, WorkerTiming};
 use onrush_sql::RequestRecord;
-use onrush_types::Label;
+use onrush_stats::{CallSample, StepKind};
+use onrush_types::{FunctionName, Label};
 use opentelemetry_proto::tonic::{
     collector::trace::v1::ExportTraceServiceRequest,
     common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value::Value},
@@ -53,17 +54,46 @@ pub(super) fn build_spans(call: &CallRecord<'_>, trace: &TraceContext, ended_at:
     };
     // The ids of the phases follow that of the call, which is random.
     let id = |number: u64| trace.call.wrapping_add(number).max(1);
-    let mut spans = vec![
-        next("filters", phases.filters_us, id(1)),
-        next("received", phases.received_us, id(2)),
-        next("sent", half_sent, id(3)),
-        next("queued", phases.worker.queued_us, id(4)),
-        next("instance", phases.worker.instance_us, trace.instance),
-    ];
-    // The function has the id of the span `instance` as its parent, however short the call was.
-    spans.retain(|span| span.end_time_unix_nano > span.start_time_unix_nano || span.name == "instance");
+    let mut spans = vec![next("filters", phases.filters_us, id(1)), next("received", phases.received_us, id(2))];
+    // A worker that has not answered has not told its times either.
+    if call.code.is_some() && call.outcome.has_run() && phases.worker == WorkerTiming::default() {
+        spans.push(next("unanswered", phases.answered_us, trace.instance));
+    } else {
+        spans.push(next("sent", half_sent, id(3)));
+        spans.push(next("queued", phases.worker.queued_us, id(4)));
+        spans.push(next("instance", phases.worker.instance_us, trace.instance));
+    }
+    // The function's spans have the last one as their parent, however short the call was.
+    let parent = spans.pop();
+    spans.retain(|span| span.end_time_unix_nano > span.start_time_unix_nano);
+    spans.extend(parent);
     spans.push(whole);
     spans
+}
+
+/// A span for each request of a call that has just ended. Those to databases have their own, with more detail.
+pub(super) fn build_step_spans(
+    function: &FunctionName,
+    call: &CallSample,
+    trace: &TraceContext,
+    ended_at: Duration,
+) -> Vec<Span> {
+    let call_start = to_nanos(ended_at.saturating_sub(Duration::from_micros(call.duration_us)));
+    let text = |key: &str, value: &str| attribute(key, Value::StringValue(value.to_owned()));
+    let steps = call.steps.listed.iter().filter(|step| step.kind != StepKind::Sql);
+    let spans = (0..).zip(steps).map(|(number, step)| Span {
+        trace_id: trace.trace.to_be_bytes().to_vec(),
+        span_id: trace.call.wrapping_add(number).max(1).to_be_bytes().to_vec(),
+        parent_span_id: if trace.parent == 0 { Vec::new() } else { trace.parent.to_be_bytes().to_vec() },
+        name: format!("{} {}", step.kind.name(), step.detail),
+        kind: SpanKind::Client.into(),
+        start_time_unix_nano: call_start + step.start_us * 1_000,
+        end_time_unix_nano: call_start + (step.start_us + step.duration_us) * 1_000,
+        attributes: vec![text("faas.name", &function.to_string()), text("onrush.outcome", &step.outcome)],
+        status: step.is_error().then(|| Status { message: step.outcome.clone(), code: StatusCode::Error.into() }),
+        ..Span::default()
+    });
+    spans.collect()
 }
 
 /// The span of a request to a database. It has neither values nor the statement's text, nor the server's message.
