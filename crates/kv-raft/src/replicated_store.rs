@@ -8,7 +8,7 @@ use onrush_kv::{
     StoreError, StoreUsage, Write, Written,
 };
 use onrush_proto::stores::{StoreOperation, StoreReply};
-use onrush_types::{ACME_NAMESPACE, Code, Feature, Label, RequestId, StoreName};
+use onrush_types::{ACME_NAMESPACE, Code, Feature, Label, RequestId, StoreName, USAGE_STORE};
 
 use crate::{
     GroupHost, StoreGroup,
@@ -19,6 +19,9 @@ use crate::{
 
 /// Space for the platform's own keys: enough for thousands of leases.
 const PLATFORM_BYTES: u64 = 4 << 20;
+
+/// Space for the usage of functions.
+const USAGE_BYTES: u64 = 512 << 20;
 
 /// The stores of one group.
 pub struct ReplicatedStore {
@@ -76,7 +79,7 @@ impl Propose for GroupClient {
             stamp: None,
             store: store.clone(),
             writes,
-            quota: quota_for(&store.namespace, self.quota),
+            quota: quota_for(store, self.quota),
             disk_bytes: 0,
         };
         match self.host.execute_anywhere(self.group.id(), StoreOperation::Write(proposal), Consistency::Fresh).await? {
@@ -135,9 +138,13 @@ impl KeyValueStore for ReplicatedStore {
     }
 }
 
-/// No client can use the platform's namespace. It has only small keys that expire, which must fit into a full group.
-fn quota_for(namespace: &Label, configured: Quota) -> Quota {
-    if namespace.as_str() == ACME_NAMESPACE { Quota::fixed(PLATFORM_BYTES, u64::MAX, 0) } else { configured }
+/// No client can use the platform's namespace. It has only keys that expire, which must fit into a full group.
+fn quota_for(store: &StoreName, configured: Quota) -> Quota {
+    match (store.namespace.as_str(), store.name.as_str()) {
+        (ACME_NAMESPACE, USAGE_STORE) => Quota::fixed(USAGE_BYTES, u64::MAX, 0),
+        (ACME_NAMESPACE, _) => Quota::fixed(PLATFORM_BYTES, u64::MAX, 0),
+        _ => configured,
+    }
 }
 
 const fn quota_settings(group: StoreGroup) -> &'static str {

@@ -6,7 +6,9 @@ use onrush_types::{Code, Label, StoreName};
 
 use crate::{
     Change, Condition, Conflict, Entry, KeyReader, KeySpace, Outcome, Proposal, Quota, RememberedRequest, Write,
-    Written, rows::EntryRow, totals::Totals,
+    Written,
+    rows::EntryRow,
+    totals::{Totals, USAGE},
 };
 
 /// How long outcomes are remembered, for repeated request ids: longer than a proposal is repeated.
@@ -174,9 +176,10 @@ impl KeySpace {
             return Some(Outcome::Refused { code: Code::TooLarge, message });
         }
         let limits = [(Some(namespace), quota.namespace_bytes), (None, quota.total_bytes)];
+        let measure = if *store == *USAGE { Totals::stored_bytes } else { Totals::quota_bytes };
         limits.into_iter().find_map(|(namespace, limit)| {
-            let needed = self.stored_bytes(namespace);
-            let is_exceeded = needed > limit && needed > before.stored_bytes(namespace);
+            let needed = measure(&self.totals, namespace);
+            let is_exceeded = needed > limit && needed > measure(before, namespace);
             is_exceeded.then(|| {
                 let owner = namespace.map_or_else(|| "the cluster".to_owned(), |name| format!("namespace {name}"));
                 let message = format!(

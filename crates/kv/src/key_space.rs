@@ -123,6 +123,11 @@ impl KeySpace {
         self.totals.stored_bytes(namespace)
     }
 
+    /// The part of [`Self::stored_bytes`] that counts against the quotas of tenants.
+    pub fn quota_bytes(&self, namespace: Option<&Label>) -> u64 {
+        self.totals.quota_bytes(namespace)
+    }
+
     /// The size of the content that the entries of a namespace name.
     pub fn content_bytes(&self, namespace: &Label) -> u64 {
         self.totals.content_bytes(namespace)

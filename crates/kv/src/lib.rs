@@ -41,6 +41,6 @@ pub use self::{
     replica::StoreReplica,
     summary::TableSummary,
     timeline::{LeaderStamp, StampClock, Timeline},
-    totals::{StoreUsage, stored_bytes},
+    totals::{StoreUsage, stored_bytes, usage_store},
     write::{Change, Condition, MAX_WRITES, Outcome, Proposal, Write, Written},
 };

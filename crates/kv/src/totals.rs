@@ -1,7 +1,9 @@
 //! What the entries of a group need, by store and by namespace. Kept in memory, so that no count reads an entry.
 
+use std::sync::LazyLock;
+
 use imbl::OrdMap;
-use onrush_types::{Label, StoreName};
+use onrush_types::{ACME_NAMESPACE, Label, StoreName, USAGE_STORE};
 
 use crate::{Entry, Key};
 
@@ -24,6 +26,14 @@ pub struct StoreUsage {
     pub bytes: u64,
     /// Size of the content that the values name.
     pub content_bytes: u64,
+}
+
+pub(crate) static USAGE: LazyLock<StoreName> = LazyLock::new(usage_store);
+
+/// The store with the usage of functions, which no client can name.
+pub fn usage_store() -> StoreName {
+    let label = |text: &str| text.parse().expect("a valid label");
+    StoreName::new(label(ACME_NAMESPACE), label(USAGE_STORE))
 }
 
 /// What some entries need. Sums saturate, since they include numbers from proposers.
@@ -59,6 +69,13 @@ impl Totals {
             Some(namespace) => self.namespaces.get(namespace).map_or(0, |sizes| sizes.bytes),
             None => self.all.bytes,
         }
+    }
+
+    /// Without the usage rows, which count only against their own quota.
+    pub(crate) fn quota_bytes(&self, namespace: Option<&Label>) -> u64 {
+        let usage =
+            self.stores.get(&*USAGE).filter(|_| namespace.is_none_or(|namespace| *namespace == USAGE.namespace));
+        self.stored_bytes(namespace).saturating_sub(usage.map_or(0, |sizes| sizes.bytes))
     }
 
     pub(crate) fn content_bytes(&self, namespace: &Label) -> u64 {

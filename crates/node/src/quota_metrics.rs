@@ -144,9 +144,9 @@ fn used_parts(states: &[Arc<KeySpace>], quota: Quota) -> UsedParts {
     let mut used = UsedParts::default();
     for state in states {
         let quota = quota.on_disk(state.disk_bytes);
-        used.total = used.total.max(ratio(state.stored_bytes(None), quota.total_bytes));
+        used.total = used.total.max(ratio(state.quota_bytes(None), quota.total_bytes));
         for namespace in state.namespaces() {
-            used.stores.push((namespace.clone(), ratio(state.stored_bytes(Some(namespace)), quota.namespace_bytes)));
+            used.stores.push((namespace.clone(), ratio(state.quota_bytes(Some(namespace)), quota.namespace_bytes)));
             used.content.push((namespace.clone(), ratio(state.content_bytes(namespace), quota.content_bytes)));
         }
     }

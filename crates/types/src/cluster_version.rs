@@ -50,6 +50,8 @@ pub enum Feature {
     PermitLoans,
     /// A write to a store may only check its key, or the bounds of its counter.
     KeyChecks,
+    /// The usage of functions is kept in a store, which counts against no quota but its own.
+    StoredUsage,
 }
 
 impl Feature {
@@ -59,7 +61,7 @@ impl Feature {
             Self::ReadOnlyImages | Self::NoOlderInterpreters => 11,
             Self::StorageRole => 9,
             Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
-            Self::RequestReceipts | Self::PermitLoans | Self::KeyChecks => 11,
+            Self::RequestReceipts | Self::PermitLoans | Self::KeyChecks | Self::StoredUsage => 11,
         })
     }
 }

@@ -57,7 +57,7 @@ pub use self::{
     member_report::{AvoidedWorker, MemberReport, ReplicaReport, STALL_WARNING, Stall},
     membership_target::MembershipTarget,
     millis::to_millis,
-    name::{ACME_NAMESPACE, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Qualifier, RefError},
+    name::{ACME_NAMESPACE, DEFAULT_NAMESPACE, FunctionName, FunctionRef, Qualifier, RefError, USAGE_STORE},
     node::{ClusterView, NodeAddresses, NodeInfo},
     rate::{Rate, RateError},
     replica_position::{ReplicaPosition, ReplicaPositions},

@@ -12,6 +12,9 @@ pub const DEFAULT_NAMESPACE: &str = "default";
 /// The namespace whose secrets are the cluster's ACME account and certificates. No client may use it.
 pub const ACME_NAMESPACE: &str = "onrush-acme";
 
+/// The key-value store in that namespace with the usage of functions. It exists from cluster version 11 on.
+pub const USAGE_STORE: &str = "usage";
+
 /// A function's full name; written `name.namespace`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FunctionName {
