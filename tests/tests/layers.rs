@@ -38,6 +38,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("onrush-sql", 2),
     ("onrush-store-api", 2),
     ("onrush-trust", 2),
+    ("onrush-usage", 2),
     ("onrush-process", 3),
     ("onrush-wasm", 3),
     ("onrush-client", 3),
@@ -308,6 +309,7 @@ fn a_second_or_missing_owner_of_a_dependency_is_found() {
         package("onrush-acme", &["instant-acme"]),
         package("onrush-js-bundle", &["oxc_parser"]),
         package("onrush-sql", &["postgres-protocol"]),
+        package("onrush-sandbox", &["landlock", "seccompiler"]),
     ];
     assert_no_violations(&misplaced_dependencies(&crates));
     crates.push(package("onrush-api", &["wasmtime-wasi-http"]));

@@ -33,6 +33,7 @@ mod stores;
 mod streams;
 mod tokens;
 mod triggers;
+mod usage;
 mod workflows;
 
 use std::sync::Arc;

@@ -114,6 +114,10 @@ enum CallReplyBody {
 }
 
 impl CallReply {
+    pub(crate) const fn headers(&self) -> &http::HeaderMap {
+        &self.head.headers
+    }
+
     pub(crate) fn into_response(
         self,
         gateway: &Gateway,

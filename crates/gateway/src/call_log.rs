@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header::REFERER, request:
 use onrush_invoke::{BodyError, CallPhases, InvokeError, Reached, TIMING, TraceContext, WorkerTiming, to_micros_u32};
 use onrush_route_table::RouteEntry;
 use onrush_seams::{SystemClock, WallClock as _};
-use onrush_stats::{CallStats, EndedCall, FailedCall, RouteCounter, RouteRequest, redact_path};
+use onrush_stats::{AnswerSource, CallStats, EndedCall, FailedCall, RouteCounter, RouteRequest, redact_path};
 use onrush_types::{CallOutcome, Code, FunctionName, InvocationId, Origin, VersionNumber, to_millis};
 use tokio::time::Instant;
 
@@ -121,6 +121,8 @@ pub(crate) struct CallLogEntry {
     wants_timing: bool,
     /// What the client has asked for, in case the call fails.
     pub(crate) error_format: ErrorFormat,
+    /// What has made the response.
+    pub(crate) source: AnswerSource,
     response_bytes: u64,
     /// The `content-length` of a stream. After that many bytes, HTTP/1.1 drops the stream without reading its end.
     pub(crate) declared_bytes: Option<u64>,
@@ -159,6 +161,7 @@ impl CallLogEntry {
             trace: None,
             wants_timing: parts.headers.get(TIMING).is_some_and(|value| value.as_bytes() == b"1"),
             error_format: ErrorFormat::of_request(&parts.headers),
+            source: AnswerSource::Call,
             response_bytes: 0,
             declared_bytes: None,
             code: None,
@@ -380,7 +383,9 @@ impl Drop for CallLogEntry {
         // Requests for unknown paths and for objects have no function.
         if let (Some(stats), Some(function)) = (&self.recorders.logger.stats, &self.function) {
             let duration = self.time_to_head.unwrap_or_else(|| self.started.elapsed());
-            stats.record_call(function, EndedCall { outcome: self.outcome(), duration }, || self.describe_failure());
+            let call =
+                EndedCall { outcome: self.outcome(), duration, bytes_sent: self.response_bytes, source: self.source };
+            stats.record_call(function, call, || self.describe_failure());
         }
         if self.recorders.logger.records_calls() {
             let path = self.redacted_path();

@@ -6,6 +6,7 @@
 use http::{Method, Response, header::UPGRADE, request::Parts};
 use onrush_assets::FileRequest;
 use onrush_route_table::RouteChoice;
+use onrush_stats::AnswerSource;
 
 use crate::{
     client_connection::ClientConnection,
@@ -43,6 +44,7 @@ pub(crate) fn answer_hot_file(
     let (in_flight, mut log) = start_request(gateway, client, parts);
     log.set_function(&entry.function);
     log.set_version(version);
+    log.source = AnswerSource::File;
     log.set_node(assets.node());
     log.set_route(entry, &parts.headers);
     response.headers_mut().insert(headers::INVOCATION, id_header(log.id()));

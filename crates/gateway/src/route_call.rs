@@ -13,6 +13,7 @@ use onrush_invoke::{Deadline, InvokeError, headers::is_credential_header};
 use onrush_route_table::{CoveringRoute, FunctionUri, RouteChoice, RouteEntry, RouteTable};
 use onrush_seams::Entropy;
 use onrush_server::IncomingBody;
+use onrush_stats::{AnswerSource, CacheResult};
 
 pub(crate) use self::{
     challenge::{ChallengeResponder, answer_challenge},
@@ -210,8 +211,11 @@ impl MatchedRoute {
     }
 
     /// Counts whether the response was shared, or why not.
-    pub(crate) fn count_sharing(&self, cluster: &ClusterContext, response: &HeaderMap) {
+    pub(crate) fn count_sharing(&self, cluster: &ClusterContext, response: &HeaderMap, log: &mut CallLogEntry) {
         let Some(result) = find_cache_result(response, self.personal_header) else { return };
+        if matches!(result, CacheResult::Hit | CacheResult::Stale | CacheResult::Collapsed) {
+            log.source = AnswerSource::Cache;
+        }
         cluster.routes.metrics.count_cache_result(result);
         if let Some(counter) = self.entry.counter.get() {
             counter.count_cache_result(result);

@@ -147,7 +147,12 @@ async fn answer_by_route(
     };
     let result = route.call(gateway, cluster, client, parts, body, &mut log).await;
     let mut response = match result {
-        Ok(reply) => reply.into_response(gateway, in_flight, log),
+        Ok(reply) => {
+            if route.shares_replies() {
+                route.count_sharing(cluster, reply.headers(), &mut log);
+            }
+            reply.into_response(gateway, in_flight, log)
+        }
         Err(FilterRejection::Refused { error, header, by }) => {
             if let Some(filter) = by {
                 count_refusal(filter);
@@ -167,7 +172,6 @@ async fn answer_by_route(
     };
     route.seal_response(response.headers_mut());
     if route.shares_replies() {
-        route.count_sharing(cluster, response.headers());
         // A stored reply is ready at once. Written in a row with others, it shares the wake-up of its reader, and the
         // kernel's code stays in the processor's cache. Under load this saves another tenth.
         gateway.ready_replies.yield_in_turn().await;

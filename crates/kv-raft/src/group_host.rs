@@ -48,6 +48,11 @@ impl StoreGroup {
     /// All groups, in the order of their ids.
     pub const ALL: [Self; 3] = [Self::Keys, Self::Objects, Self::Calls];
 
+    /// Whether the group has been formed, according to this catalog.
+    pub fn exists_in(self, catalog: &onrush_catalog::Catalog) -> bool {
+        catalog.groups.contains_key(&self.id().0)
+    }
+
     pub(crate) const fn id(self) -> GroupId {
         match self {
             Self::Keys => GroupId(1),
@@ -410,7 +415,7 @@ impl GroupHost {
 
     /// Whether a group exists. The first request to a group forms it.
     pub fn exists(&self, group: StoreGroup) -> bool {
-        self.context.catalog.borrow().groups.contains_key(&group.id().0)
+        group.exists_in(&self.context.catalog.borrow())
     }
 
     /// Waits until this node's replicas have caught up with their groups.

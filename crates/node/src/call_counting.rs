@@ -71,7 +71,7 @@ impl RunningCall<'_> {
             node,
             reason: error.map_or("", InvokeError::message),
         };
-        calls.record_call(&self.function, EndedCall { outcome, duration: self.started.elapsed() }, describe);
+        calls.record_call(&self.function, EndedCall::new(outcome, self.started.elapsed()), describe);
     }
 }
 

@@ -8,9 +8,10 @@ use metrics::{describe_gauge, gauge};
 use onrush_catalog::serves;
 use onrush_proto::control::LocalNode as _;
 use onrush_stats::{
-    DayHistory, FunctionSamples, NodeReport, RefusedRequest, ReportSource, RouteQuery, RouteReport, ServingWorker,
+    FunctionSamples, NodeReport, RefusedRequest, ReportSource, RouteQuery, RouteReport, ServingWorker, UsageQuery,
+    UsageSums,
 };
-use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
+use onrush_types::{CodedError, FunctionName, Label, NodeId, VersionNumber};
 use tokio::time::timeout;
 
 use crate::cluster_control::ClusterControl;
@@ -20,7 +21,7 @@ const WANTED_WORKERS: &str = "onrush_cluster_wanted_workers";
 /// How long a node may take to report. Reports are collected every second.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(800);
 
-const DAY_TIMEOUT: Duration = Duration::from_secs(3);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[async_trait]
 impl ReportSource for ClusterControl {
@@ -53,17 +54,21 @@ impl ReportSource for ClusterControl {
         self.local.calls.record_refusal(function, VersionNumber::default(), request);
     }
 
-    async fn collect_days(&self) -> BTreeMap<NodeId, DayHistory> {
-        let days = self
+    async fn sum_usage(&self, query: UsageQuery) -> Result<UsageSums, CodedError> {
+        let reports = self
             .other_live_nodes()
             .into_iter()
-            .map(|id| async move { Some((id, timeout(DAY_TIMEOUT, self.peers.report_day(id)).await.ok()??)) });
-        join_all(days).await.into_iter().flatten().chain([(self.me, self.local.report_day())]).collect()
+            .map(|id| async move { Some((id, timeout(HISTORY_TIMEOUT, self.peers.report_usage(id)).await.ok()??)) });
+        let reports = join_all(reports).await.into_iter().flatten().chain([(self.me, self.local.report_usage())]);
+        let (reporting_nodes, batches): (_, Vec<_>) = reports.unzip();
+        let sums = self.local.usage.sum(&batches.concat(), query).await;
+        let sums = sums.map_err(|error| CodedError { code: error.code(), why: error.to_string() })?;
+        Ok(UsageSums { reporting_nodes, ..sums })
     }
 
     async fn collect_samples(&self, function: &FunctionName) -> BTreeMap<NodeId, FunctionSamples> {
         let samples = self.other_live_nodes().into_iter().map(|id| async move {
-            Some((id, timeout(DAY_TIMEOUT, self.peers.report_samples(id, function)).await.ok()??))
+            Some((id, timeout(HISTORY_TIMEOUT, self.peers.report_samples(id, function)).await.ok()??))
         });
         join_all(samples).await.into_iter().flatten().chain([(self.me, self.local.report_samples(function))]).collect()
     }

@@ -110,6 +110,7 @@ impl NodeContext {
             channels: Arc::clone(&data.channels),
             databases: Arc::clone(&data.databases),
             calls: base.calls.clone(),
+            usage: Arc::clone(&data.usage),
             audit: Arc::clone(audit),
             gossip: Arc::clone(gossip),
             health: base.health.clone(),

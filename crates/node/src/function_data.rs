@@ -22,6 +22,7 @@ use crate::{
     purges::open_purges,
     store_guard::VoterDisks,
     stores::{build_cluster_state, build_group_host, open_object_store},
+    usage::NodeUsage,
     workflows::build_workflows,
 };
 
@@ -37,6 +38,7 @@ pub(crate) struct FunctionData {
     pub(crate) channels: Arc<Channels>,
     pub(crate) databases: Arc<Databases>,
     pub(crate) purges: Arc<Purges>,
+    pub(crate) usage: Arc<NodeUsage>,
     /// The API connects to it, and then serves the requests of functions.
     platform: PlatformHandle,
 }
@@ -56,6 +58,7 @@ impl FunctionData {
         let observed_objects = ObservedObjects::new(objects.clone(), calls.clone(), Arc::clone(&context.clock));
         let channels = build_channels(base, context);
         Ok(Self {
+            usage: NodeUsage::open(base, context, consensus, &group_host).await?,
             group_host,
             disks,
             objects,

@@ -23,7 +23,6 @@ mod connection_budget; // divides the open files among the listeners
 mod context; // what the components share
 mod data_paths; // the components' directories
 mod databases; // pools for PostgreSQL
-mod day_file; // the numbers of the last day, across restarts
 mod disk_full;
 mod ephemeral; // what only an ephemeral node does
 mod formation; // when a new cluster is complete
@@ -66,6 +65,7 @@ mod tcp_gossip; // gossip where UDP is blocked
 pub mod telemetry;
 pub mod token_reset;
 mod traces; // for an OpenTelemetry collector
+mod usage; // stores what this node has counted, and sums up that of all
 mod waiting_rooms; // their reports, to the other gateways
 mod watchdog; // finds tasks that make no progress
 mod workflows;

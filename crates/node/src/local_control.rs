@@ -18,7 +18,7 @@ use onrush_proto::control::{IssuedCertificate, LocalNode};
 use onrush_router::Router;
 use onrush_seams::WallClock;
 use onrush_sql::Databases;
-use onrush_stats::{CallStats, DayHistory, FunctionSamples, NodeReport, RouteQuery, RouteReport};
+use onrush_stats::{CallStats, FunctionSamples, NodeReport, RouteQuery, RouteReport, UsageBatch};
 use onrush_trust::PrivateNetwork;
 use onrush_types::{Code, CodedError, FunctionName, MemberReport, NodeId, Revision};
 use onrush_worker::Worker;
@@ -30,6 +30,7 @@ use tokio::{
 use crate::{
     health::{Health, Phase},
     key_sync::KeySync,
+    usage::NodeUsage,
     watchdog::Watchdog,
 };
 
@@ -45,6 +46,7 @@ pub(crate) struct LocalControl {
     pub(crate) databases: Arc<Databases>,
     /// The calls that this node takes from clients.
     pub(crate) calls: Arc<CallStats>,
+    pub(crate) usage: Arc<NodeUsage>,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) gossip: Arc<GossipHandle>,
     pub(crate) health: Health,
@@ -132,8 +134,8 @@ impl LocalNode for LocalControl {
         }
     }
 
-    fn report_day(&self) -> DayHistory {
-        self.calls.day(self.clock.now_ms())
+    fn report_usage(&self) -> Vec<UsageBatch> {
+        self.usage.unstored()
     }
 
     fn report_routes(&self, query: &RouteQuery) -> RouteReport {

@@ -46,9 +46,7 @@ pub(crate) fn start_monitoring(node: &RunningNode, context: &NodeContext, superv
     let counting =
         CallCounting { calls: node.base.calls.clone(), worker: node.worker.clone(), clock: Arc::clone(&context.clock) };
     supervisor.spawn(Stage::Work, "call statistics", counting.run(stop.clone()));
-    let path = crate::data_paths::data_paths(&node.base.dir).day;
-    let day = crate::day_file::DayFile { path, calls: node.base.calls.clone(), clock: Arc::clone(&context.clock) };
-    supervisor.spawn(Stage::Work, "numbers of the last day", day.run(stop.clone()));
+    supervisor.spawn(Stage::Work, "usage", Arc::clone(&node.data.usage).run(stop.clone()));
     if let Some(traces) = node.base.traces.clone() {
         supervisor.spawn(Stage::Work, "traces", traces.run(stop.clone()));
     }

@@ -319,10 +319,12 @@ impl RunningNode {
             let deadline = Instant::now() + self.base.settings.tune.node.drain_grace;
             if self.base.settings.roles.ephemeral {
                 self.finish_requests(supervisor, deadline).await;
+                Box::pin(self.data.usage.finish()).await;
                 self.consensus.leave_if_ephemeral().await;
             } else {
                 let finished = self.finish_requests(supervisor, deadline);
                 ((), handed_over) = tokio::join!(finished, Box::pin(hand_over(&self.control, deadline)));
+                Box::pin(self.data.usage.finish()).await;
             }
         }
         supervisor.stop(Stage::Ingress).await;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use onrush_catalog::{AuditQuery, AuditStream, LogLineStream, LogQuery, Readiness, VersionName};
-use onrush_stats::{DayHistory, FunctionSamples, NodeReport, RouteQuery, RouteReport};
+use onrush_stats::{FunctionSamples, NodeReport, RouteQuery, RouteReport, UsageBatch, UsageHistory};
 use onrush_types::{
     ClusterId, CodedError, FunctionName, InvocationId, LogLine, LogStream, MemberReport, NodeId, Revision,
     VersionNumber, to_millis,
@@ -24,6 +24,9 @@ use crate::{
 
 /// How much longer than the remote node the caller waits, for the response to arrive.
 const RESPONSE_GRACE: Duration = Duration::from_secs(1);
+
+/// A day of 10,000 busy functions, on a node that cannot store it.
+const MAX_USAGE_BYTES: usize = 128 << 20;
 
 /// A new certificate for a member whose old one expires, or that may vote from now on.
 #[derive(Clone)]
@@ -64,9 +67,9 @@ pub trait LocalNode: Send + Sync {
     /// This node's recent calls.
     fn report(&self) -> NodeReport;
 
-    /// This node's calls of the last 24 hours.
-    fn report_day(&self) -> DayHistory {
-        DayHistory::default()
+    /// This node's usage that may not be stored yet.
+    fn report_usage(&self) -> Vec<UsageBatch> {
+        Vec::new()
     }
 
     /// The requests on this node's routes.
@@ -191,7 +194,13 @@ impl node_control_server::NodeControl for ControlService {
 
     async fn report_day(&self, request: Request<wire::ReportRequest>) -> Result<Response<wire::DayReport>, Status> {
         check_identity(&request, self.cluster, self.me)?;
-        Ok(Response::new(wire::DayReport { json: self.node.report_day().encode().into() }))
+        let batches = self.node.report_usage();
+        let mut day = UsageHistory::default();
+        batches.iter().for_each(|batch| day.add(&batch.history));
+        Ok(Response::new(wire::DayReport {
+            json: day.encode_day().into(),
+            batches: UsageBatch::encode_all(&batches).into(),
+        }))
     }
 
     async fn report_routes(&self, request: Request<wire::RouteQuery>) -> Result<Response<wire::RouteReport>, Status> {
@@ -333,10 +342,12 @@ impl ControlClient {
         answer.map(|reply| decode_report(reply.into_inner())).map_err(|status| self.convert_error(node, &status))
     }
 
-    /// See [`LocalNode::report_day`]. None if the node does not answer.
-    pub async fn report_day(&self, node: NodeId) -> Option<DayHistory> {
-        let reply = self.client(node).ok()?.report_day(wire::ReportRequest {}).await.ok()?;
-        DayHistory::decode(&reply.into_inner().json)
+    /// See [`LocalNode::report_usage`]. None if the node does not answer.
+    pub async fn report_usage(&self, node: NodeId) -> Option<Vec<UsageBatch>> {
+        let mut client = self.client(node).ok()?.max_decoding_message_size(MAX_USAGE_BYTES);
+        let wire::DayReport { json, batches } = client.report_day(wire::ReportRequest {}).await.ok()?.into_inner();
+        let of_day = || Some(vec![UsageBatch { history: UsageHistory::decode_day(&json)?, ..UsageBatch::default() }]);
+        UsageBatch::decode_all(&batches).or_else(of_day)
     }
 
     /// See [`LocalNode::report_routes`]. None if the node does not answer.

@@ -8,11 +8,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
-    CallActivity, DayHistory, FailedCall, FunctionActivity, FunctionLogs, IntervalCounts, RefusedRequest, RouteCounter,
-    RouteQuery, RouteReport, RouteRequest,
+    CallActivity, FailedCall, FunctionActivity, FunctionLogs, ProcessorSample, RefusedRequest, RouteCounter,
+    RouteQuery, RouteReport, RouteRequest, UsageHistory,
     failure_lines::{FailureLines, needs_line},
     history::{History, Moment},
     metrics_text,
+    processor_time::ProcessorShares,
     request_samples::RequestSampler,
     route_history::RouteHistory,
     sharded_counter::ShardedCounter,
@@ -25,10 +26,11 @@ pub struct CallStats {
     counter: ShardedCounter,
     failure_lines: FailureLines,
     history: Mutex<History>,
-    day: Mutex<DayHistory>,
+    /// What is not in a batch yet.
+    usage: Mutex<UsageHistory>,
+    shares: Mutex<ProcessorShares>,
     routes: Mutex<RouteHistory>,
     sampler: RequestSampler,
-    max_functions: usize,
     started: Instant,
 }
 
@@ -39,6 +41,29 @@ pub struct EndedCall {
     pub outcome: CallOutcome,
     /// The time until the head of its response.
     pub duration: Duration,
+    /// The bytes of the response's body that a gateway has sent.
+    pub bytes_sent: u64,
+    /// What has made the response.
+    pub source: AnswerSource,
+}
+
+/// What has made a response.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum AnswerSource {
+    /// The function's code, or the platform.
+    #[default]
+    Call,
+    /// A static file.
+    File,
+    /// A cache, or another call with which it is shared.
+    Cache,
+}
+
+impl EndedCall {
+    /// A call that no gateway has answered.
+    pub const fn new(outcome: CallOutcome, duration: Duration) -> Self {
+        Self { outcome, duration, bytes_sent: 0, source: AnswerSource::Call }
+    }
 }
 
 impl CallStats {
@@ -48,10 +73,10 @@ impl CallStats {
             counter: ShardedCounter::new(),
             failure_lines: FailureLines::default(),
             history: Mutex::new(History::new(max_functions)),
-            day: Mutex::default(),
+            usage: Mutex::default(),
+            shares: Mutex::default(),
             routes: Mutex::default(),
             sampler: RequestSampler::default(),
-            max_functions,
             started: Instant::now(),
         })
     }
@@ -64,9 +89,12 @@ impl CallStats {
 
     /// Like [`Self::record`], and a call that has failed gets a line in its function's log.
     pub fn record_call<'a>(&self, function: &FunctionName, call: EndedCall, describe: impl FnOnce() -> FailedCall<'a>) {
-        let EndedCall { outcome, duration } = call;
+        let EndedCall { outcome, duration, bytes_sent, source } = call;
         let has_line = self.counter.update(Some(function), |tally| {
             tally.record(outcome, duration);
+            tally.bytes_sent += bytes_sent;
+            tally.from_files += u64::from(source == AnswerSource::File);
+            tally.from_cache += u64::from(source == AnswerSource::Cache);
             needs_line(outcome) && self.failure_lines.admit(function, &mut tally.unlogged[outcome.name_index()])
         });
         if has_line {
@@ -125,17 +153,17 @@ impl CallStats {
         self.update(now_ms, |history, at| (history.activity(at), history.other.activity(at)))
     }
 
-    /// The calls of the last 24 hours. Also drops older ones, so it has to be called now and then.
-    pub fn day(&self, now_ms: u64) -> DayHistory {
-        self.advance(now_ms);
-        let mut day = self.day.lock();
-        day.expire(now_ms);
-        day.clone()
+    /// Divides the node's processor time since the last sample among the functions.
+    pub fn record_processor_time(&self, sample: &ProcessorSample, now_ms: u64) {
+        self.update(now_ms, |_, _| self.shares.lock().divide(sample, self.usage.lock().at(now_ms)));
     }
 
-    /// Adds the day that an earlier process has counted.
-    pub fn restore_day(&self, earlier: &DayHistory) {
-        self.day.lock().merge(earlier);
+    /// Reads, takes or adds to the usage that is in no batch yet, with all calls that have ended. It is kept for a day.
+    pub fn with_usage<T>(&self, now_ms: u64, change: impl FnOnce(&mut UsageHistory) -> T) -> T {
+        self.update(now_ms, |_, _| ());
+        let mut usage = self.usage.lock();
+        usage.expire(now_ms);
+        change(&mut usage)
     }
 
     /// Metrics by function in Prometheus' text format, for visible namespaces. `None` stands for all of them.
@@ -156,8 +184,8 @@ impl CallStats {
         let counted = self.counter.take();
         for (function, tally) in &counted.functions {
             self.failure_lines.write_sums(function, tally);
-            let counts = IntervalCounts { calls: tally.calls(), errors: tally.errors, refusals: tally.refusals };
-            self.day.lock().record(function, counts, now_ms, self.max_functions);
+            self.shares.lock().add_requests(function, tally.calls());
+            self.usage.lock().at(now_ms).add_function(function, tally.usage());
         }
         history.add(counted, at);
         read(&history, at)
@@ -204,7 +232,7 @@ mod tests {
             (CallOutcome::Failed(Code::DeadlineExceeded), 130),
             (CallOutcome::Refused(Code::Overloaded), 7),
         ] {
-            let call = EndedCall { outcome, duration: Duration::from_secs(2) };
+            let call = EndedCall::new(outcome, Duration::from_secs(2));
             (0..count).for_each(|_| stats.record_call(&function, call, describe));
         }
         stats.advance(0);

@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use onrush_types::{FunctionName, Label, NodeId};
+use onrush_types::{CodedError, FunctionName, Label, NodeId};
 use parking_lot::Mutex;
 
 use crate::{
     CallStats, FunctionSamples, NodeReport, ReportSource, RouteQuery, RouteReport, RouteRequest, ServingWorker,
+    UsageHistory, UsageQuery, UsageSums,
 };
 
 /// A `GET` from 192.0.2.7 without a referrer, which is always sampled.
@@ -34,6 +35,8 @@ pub struct FakeReports {
     pub routes: Mutex<BTreeMap<NodeId, Arc<CallStats>>>,
     /// The nodes that serve calls.
     pub workers: Mutex<BTreeMap<NodeId, ServingWorker>>,
+    /// The usage of any period.
+    pub usage: Mutex<UsageHistory>,
     /// How often the reports were collected.
     pub collected: Mutex<usize>,
 }
@@ -49,8 +52,10 @@ impl ReportSource for FakeReports {
         self.workers.lock().clone()
     }
 
-    async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory> {
-        BTreeMap::new()
+    async fn sum_usage(&self, query: UsageQuery) -> Result<UsageSums, CodedError> {
+        let mut sums = UsageSums { period: query.period.clone(), ..UsageSums::default() };
+        self.usage.lock().0.iter().for_each(|(half_hour, usage)| sums.add(&query, *half_hour, usage));
+        Ok(sums)
     }
 
     async fn collect_samples(&self, _: &FunctionName) -> BTreeMap<NodeId, FunctionSamples> {

@@ -7,7 +7,6 @@
 mod call_samples; // the slowest and the failed calls of each function (pure)
 mod call_stats; // the calls of one node; start reading here
 mod call_step; // the requests that a call makes
-mod day; // the last 24 hours by function (pure)
 mod demand; // what nodes report of the work that is asked of them
 mod durations; // a histogram with fixed buckets (pure)
 mod failure_lines; // failed calls in the logs of their functions
@@ -15,6 +14,7 @@ mod failure_lines; // failed calls in the logs of their functions
 pub mod fake;
 mod history; // the last five minutes by function and second (pure)
 mod metrics_text; // Prometheus' text format (pure)
+mod processor_time; // divides a node's processor time among functions (pure)
 mod redaction; // paths and referrers without credentials (pure)
 mod report; // what nodes tell each other
 mod request_samples; // which requests on routes are examined
@@ -25,21 +25,25 @@ mod route_top; // the most frequent values of one route (pure)
 mod sharded_counter; // the part that every call passes
 mod tally; // counts of calls (pure)
 mod top_report; // what nodes tell each other about frequent values
+mod usage_history; // what functions have used, by half hour (pure)
+mod usage_query; // sums over a period (pure)
 mod wanted_workers; // the signal for autoscalers (pure)
 
 pub use self::{
     call_samples::{CallSample, CallSamples, FunctionSamples, SLOW_CALL},
-    call_stats::{CallStats, EndedCall},
+    call_stats::{AnswerSource, CallStats, EndedCall},
     call_step::{CallStep, CallSteps, StepKind},
-    day::{DAY_INTERVAL_MS, DAY_INTERVALS, DayHistory, IntervalCounts},
     demand::{CallCost, DEMAND_SECONDS, DrainEstimate, FunctionBacklog, FunctionLoad, FunctionUsage, WorkerLoad},
     durations::Durations,
     failure_lines::{FailedCall, FunctionLogs, RefusedRequest},
+    processor_time::{FunctionTime, ProcessorSample},
     redaction::{count_public_segments, redact_path},
     report::{CallActivity, FunctionActivity, NodeReport, ReportSource, StartFailure},
     request_samples::RouteRequest,
     route_counter::{CacheResult, RouteCounter, STATUS_CLASSES},
     route_report::{Resolution, RouteQuery, RouteReport, RouteTotals},
     top_report::{Frequency, TopEntry, TopKind},
+    usage_history::{CoreTime, HALF_HOUR_MS, HALF_HOURS_PER_DAY, IntervalUsage, UsageBatch, UsageCounts, UsageHistory},
+    usage_query::{UsageGrouping, UsageKey, UsageQuery, UsageSums},
     wanted_workers::{ServingWorker, wanted_workers},
 };

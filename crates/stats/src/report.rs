@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use onrush_types::{FunctionName, Label, NodeId, VersionNumber};
+use onrush_types::{CodedError, FunctionName, Label, NodeId, VersionNumber};
 
 use crate::{
-    Durations, FunctionBacklog, FunctionSamples, RefusedRequest, RouteQuery, RouteReport, ServingWorker, WorkerLoad,
+    Durations, FunctionBacklog, FunctionSamples, RefusedRequest, RouteQuery, RouteReport, ServingWorker, UsageQuery,
+    UsageSums, WorkerLoad,
 };
 
 /// Recent calls of a function, or of a node.
@@ -100,10 +101,13 @@ pub trait ReportSource: Send + Sync {
     /// Counts a request to queue a call of this function that was refused for lack of capacity.
     fn record_refusal(&self, _function: &FunctionName, _request: RefusedRequest<'_>) {}
 
-    /// The last 24 hours of the same nodes.
-    async fn collect_days(&self) -> BTreeMap<NodeId, crate::DayHistory>;
+    /// The usage of the whole cluster, with all calls that have ended on the nodes that answer.
+    ///
+    /// # Errors
+    /// The stored usage cannot be read, or is no longer that detailed.
+    async fn sum_usage(&self, query: UsageQuery) -> Result<UsageSums, CodedError>;
 
-    /// The slowest and the failed calls of a function, from the same nodes. Nodes with an older build are missing.
+    /// The slowest and the failed calls of a function, from the live nodes. Those with an older build are missing.
     async fn collect_samples(&self, function: &FunctionName) -> BTreeMap<NodeId, FunctionSamples>;
 
     /// The requests on the routes of the same nodes. Nodes with an older build are missing.

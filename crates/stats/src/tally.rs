@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use onrush_types::{CallOutcome, Code};
 
-use crate::Durations;
+use crate::{Durations, UsageCounts};
 
 /// What is counted of the calls of a function.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,6 +24,9 @@ pub(crate) struct Tally {
     pub(crate) durations: Durations,
     /// The sum of the durations.
     pub(crate) total_us: u64,
+    pub(crate) bytes_sent: u64,
+    pub(crate) from_files: u64,
+    pub(crate) from_cache: u64,
 }
 
 impl Tally {
@@ -58,6 +61,14 @@ impl Tally {
         self.unserved += other.unserved;
         self.durations.add(&other.durations);
         self.total_us = self.total_us.saturating_add(other.total_us);
+        self.bytes_sent += other.bytes_sent;
+        self.from_files += other.from_files;
+        self.from_cache += other.from_cache;
+    }
+
+    pub(crate) fn usage(&self) -> UsageCounts {
+        let Self { errors, refusals, bytes_sent, from_files, from_cache, .. } = *self;
+        UsageCounts { calls: self.calls(), errors, refusals, cpu_us: 0, bytes_sent, from_files, from_cache }
     }
 
     pub(crate) fn calls(&self) -> u64 {

@@ -41,6 +41,8 @@ pub(crate) struct FunctionState {
     pub(crate) adaptive_limit: AdaptiveLimit,
     /// Nanoseconds that calls have computed since the load was last sampled.
     pub(crate) unsampled_compute: AtomicU64,
+    /// Calls that were admitted since then.
+    pub(crate) unsampled_calls: AtomicU64,
     /// Whether a call was refused since then, or has left the queue without running.
     pub(crate) was_refused: AtomicBool,
     /// Calls that were turned away since then, before they reached the worker.
@@ -190,6 +192,7 @@ impl FunctionState {
             adaptive_limit: AdaptiveLimit::default(),
             unsampled_compute: AtomicU64::new(0),
             unsampled_shed: AtomicU64::new(0),
+            unsampled_calls: AtomicU64::new(0),
             was_refused: AtomicBool::new(false),
             compute_time: MovingAverage::default(),
             slice_time: MovingAverage::default(),

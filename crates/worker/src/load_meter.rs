@@ -10,7 +10,7 @@ use std::{
 };
 
 use onrush_runtime::Usage;
-use onrush_stats::{CallCost, DEMAND_SECONDS, FunctionLoad, FunctionUsage, WorkerLoad};
+use onrush_stats::{CallCost, DEMAND_SECONDS, FunctionLoad, FunctionTime, FunctionUsage, ProcessorSample, WorkerLoad};
 use onrush_system::{available_cores, set_busy_calls};
 use onrush_types::FunctionName;
 use parking_lot::Mutex;
@@ -68,12 +68,20 @@ impl LoadMeter {
     }
 
     /// Samples the last `elapsed`, in which the node's own process has used `own`.
-    pub(crate) fn sample_all(&self, versions: &VersionCache, own: ProcessClock, elapsed: Duration) {
+    pub(crate) fn sample_all(&self, versions: &VersionCache, own: ProcessClock, elapsed: Duration) -> ProcessorSample {
         let all_cores = available_cores();
         let cores = all_cores.min(self.limits.capacity.slots as f64);
         let mut used = own.computing;
         let mut active = HashMap::new();
+        let mut functions = Vec::new();
         for (name, usage, called) in versions.take_usage() {
+            let kinds =
+                called.iter().filter_map(|version| version.function_state.get()).flat_map(|state| state.kinds());
+            let calls = kinds.map(|kind| kind.unsampled_calls.swap(0, Ordering::Relaxed)).sum();
+            if calls > 0 || !usage.computing.is_zero() {
+                let has_processes = usage.processes.is_some();
+                functions.push(FunctionTime { name: name.clone(), computing: usage.computing, has_processes, calls });
+            }
             used += usage.processes.map_or(Duration::ZERO, |_| usage.computing);
             active.extend(called.and_then(|version| self.sample(&version, usage, elapsed)).map(|load| (name, load)));
         }
@@ -85,6 +93,7 @@ impl LoadMeter {
         let of_cores = used.div_duration_f64(elapsed) / all_cores;
         let load = of_cores.max(of_calls).max(own.io_busy.div_duration_f64(elapsed)).min(1.0);
         self.samples.lock().add(cores, load, active);
+        ProcessorSample { elapsed, cores: all_cores, node_time: own.computing, functions }
     }
 
     fn sample(&self, version: &CachedVersion, usage: Usage, elapsed: Duration) -> Option<FunctionLoad> {

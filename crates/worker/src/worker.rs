@@ -1,7 +1,7 @@
 //! The path of a call on this node: find its version, admit it, run it.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -258,7 +258,7 @@ impl Worker {
         self.stats.record(None, ending, elapsed);
         let load = match &mut outcome {
             Ok(reply) => &mut reply.load,
-            Err(error) => error.load.get_or_insert_with(|| self.admission.load()),
+            Err(error) => error.load.get_or_insert_with(|| Box::new(self.admission.load())),
         };
         load.timing = progress.timing(to_micros_u32(elapsed));
         outcome.map_err(|error| {
@@ -302,6 +302,7 @@ impl Worker {
         let max_calls = || self.max_calls(version, prepared.max_capacity(), has_loan);
         let streams = self.open_streams.check_request(&call, permit.function(), max_calls)?;
         progress.set_admitted(permit.ticket());
+        permit.function().unsampled_calls.fetch_add(1, Relaxed);
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
         // without a detour over the threads that serve sockets.
         let life = CallLife::new();

@@ -1,40 +1,46 @@
-//! The calls of the last 24 hours, summed over the nodes.
+//! The calls of the last 24 hours, by function and half hour.
 
-use onrush_stats::{DAY_INTERVAL_MS, DayHistory, IntervalCounts};
+use std::{cmp::Reverse, collections::BTreeMap};
 
-use super::acquire_permit;
+use onrush_stats::{HALF_HOUR_MS, HALF_HOURS_PER_DAY, UsageGrouping, UsageKey};
+
 use crate::{
-    Api, ApiError, Operation,
+    Api, ApiError,
     views::{DayView, FunctionDayView},
 };
+
+/// Those with failures come first, and then the busiest.
+const MAX_FUNCTIONS: usize = 1_000;
 
 impl Api {
     /// The numbers of the functions that the caller may read.
     pub(crate) async fn day(&self) -> Result<DayView, ApiError> {
-        let nodes = self.status()?.nodes;
-        let _permit = acquire_permit(&self.stats_readers, "readers of numbers")?;
-        let days = self.deps.reports.collect_days().await;
-        let mut sum = DayHistory::default();
-        days.values().for_each(|day| sum.merge(day));
+        let end_ms = (self.now_ms() / HALF_HOUR_MS + 1) * HALF_HOUR_MS;
+        let start_ms = end_ms.saturating_sub(HALF_HOURS_PER_DAY * HALF_HOUR_MS);
+        let (sums, missing_nodes) =
+            self.sum_usage(start_ms..end_ms, UsageGrouping::FunctionAndHalfHour, |_| true).await?;
 
-        let now_ms = self.now_ms();
-        let visible = sum.series(now_ms).filter(|(name, _)| self.may(Some(&name.namespace), Operation::ReadFunctions));
-        let functions = visible.map(|(name, intervals)| {
-            let column = |count: fn(&IntervalCounts) -> u64| intervals.iter().map(count).collect();
-            FunctionDayView {
-                namespace: name.namespace.to_string(),
-                name: name.name.to_string(),
-                calls: column(|counts| counts.calls),
-                errors: column(|counts| counts.errors),
-                refusals: column(|counts| counts.refusals),
-            }
-        });
-        let missing = nodes.iter().filter(|node| !days.contains_key(&node.id));
-        Ok(DayView {
-            start_ms: DayHistory::start_ms(now_ms),
-            interval_ms: DAY_INTERVAL_MS,
-            functions: functions.collect(),
-            missing_nodes: missing.map(|node| node.name.to_string()).collect(),
-        })
+        let mut functions = BTreeMap::new();
+        for (key, counts) in sums.rows.into_iter().filter(|(_, counts)| counts.calls + counts.refusals > 0) {
+            let UsageKey { namespace: Some(namespace), function: Some(name), start_ms: Some(at_ms) } = key else {
+                continue;
+            };
+            let view = functions.entry((namespace.clone(), name.clone())).or_insert_with(|| {
+                let [calls, errors, refusals] = [(); 3].map(|()| vec![0; HALF_HOURS_PER_DAY as usize]);
+                FunctionDayView { namespace: namespace.to_string(), name: name.to_string(), calls, errors, refusals }
+            });
+            let index = ((at_ms - start_ms) / HALF_HOUR_MS) as usize;
+            (view.calls[index], view.errors[index], view.refusals[index]) =
+                (counts.calls, counts.errors, counts.refusals);
+        }
+
+        let mut functions: Vec<_> = functions.into_values().collect();
+        if functions.len() > MAX_FUNCTIONS {
+            let has_failures =
+                |view: &FunctionDayView| view.errors.iter().chain(&view.refusals).any(|count| *count > 0);
+            functions.sort_by_cached_key(|view| Reverse((has_failures(view), view.calls.iter().sum::<u64>())));
+            functions.truncate(MAX_FUNCTIONS);
+        }
+        Ok(DayView { start_ms, interval_ms: HALF_HOUR_MS, functions, missing_nodes })
     }
 }

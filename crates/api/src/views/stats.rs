@@ -188,9 +188,9 @@ pub struct DayView {
     pub start_ms: u64,
     /// The length of an interval.
     pub interval_ms: u64,
-    /// The functions that had calls.
+    /// The functions that had calls; of more than 1,000, those with failures and the busiest.
     pub functions: Vec<FunctionDayView>,
-    /// Nodes that did not answer; the calls that they took are missing.
+    /// Nodes that did not answer; their latest calls may be missing.
     pub missing_nodes: Vec<String>,
 }
 
@@ -206,7 +206,7 @@ pub struct FunctionDayView {
     pub calls: Vec<u64>,
     /// How many of them failed.
     pub errors: Vec<u64>,
-    /// How many of them were refused.
+    /// How many of them were refused, plus the requests of its code that were refused for lack of capacity.
     pub refusals: Vec<u64>,
 }
 

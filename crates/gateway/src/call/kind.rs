@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use onrush_filters::ShareDecision;
 use onrush_invoke::{InvokeError, Reply};
+use onrush_stats::AnswerSource;
 
 use super::{
     CallTime, FunctionCall,
@@ -43,6 +44,7 @@ impl<'g> CallKind<'g> {
             return Ok(Self::Ready(Box::pin(picture.answer(gateway, client, time.deadline)).await?, DOWNLOAD_LIMIT));
         }
         if let Some(file) = find_file(gateway, call, time).await? {
+            log.source = AnswerSource::File;
             return Ok(Self::Ready(file, DOWNLOAD_LIMIT));
         }
         if let Some(upgrade) = UpgradeRequest::take_from(call) {

@@ -58,7 +58,10 @@ impl Worker {
         loop {
             sleep(SAMPLE_INTERVAL).await;
             let elapsed = std::mem::replace(&mut sampled_at, Instant::now()).elapsed();
-            self.load_meter.sample_all(&self.versions, clock.advance(), elapsed);
+            let sample = self.load_meter.sample_all(&self.versions, clock.advance(), elapsed);
+            if let Some(calls) = self.logs.calls.get() {
+                calls.record_processor_time(&sample, self.logs.clock.now_ms());
+            }
             let catalog = self.catalog.borrow().clone();
             self.versions.retire_replaced(&catalog);
             self.versions.end_uncommitted();

@@ -15,7 +15,9 @@ use super::{DeployRequest, Progress, WARNING_STEP};
 use crate::{
     Api, ApiError,
     audit::AuditedChange,
-    operations::commands::{COMMAND_TIMEOUT, CommandJob, CommandLease, CommandSlot},
+    command_peers::CommandJob,
+    operations::commands::{COMMAND_TIMEOUT, CommandLease},
+    state::CommandSlot,
 };
 
 /// The name of steps that are lines of the command's output, or about it.
