@@ -12,6 +12,7 @@ mod secret;
 mod stats;
 mod store;
 mod trigger;
+mod usage;
 mod workflow;
 
 use onrush_proto::v1;
@@ -19,7 +20,6 @@ use onrush_types::FunctionSettings;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-pub(crate) use self::stats::round;
 pub use self::{
     alias::{AliasSetView, AliasView, PublishedView},
     app::{AppReleaseView, AppView, CertificateView, HostView, ReleaseChangeView, ReleaseView, StreamView},
@@ -38,8 +38,10 @@ pub use self::{
     },
     store::{KeyView, StoreView},
     trigger::TriggerView,
+    usage::{UsageRowView, UsageView},
     workflow::{WorkflowRunPageView, WorkflowRunStepView, WorkflowRunView, WorkflowView},
 };
+pub(crate) use self::{stats::round, usage::to_core_hours};
 use crate::spec_message::{artifact_from_wire, image_from_wire, settings_from_wire};
 
 /// A function with its newest version, and with all versions if a single function was requested.

@@ -27,6 +27,7 @@ mod tips;
 mod token;
 mod top;
 mod triggers;
+mod usage;
 mod workflow;
 
 use std::{
@@ -67,6 +68,7 @@ pub(crate) use self::{
     token::{TokenCommand, TokenCreateArgs, TokenResetArgs},
     top::{SortKey, TopArgs},
     triggers::{ScheduleCommand, TriggerCommand},
+    usage::{UsageArgs, UsageFormat, UsageRows},
     workflow::{WorkflowCommand, WorkflowSignalArgs, WorkflowStartArgs, WorkflowStepArgs},
 };
 
@@ -229,6 +231,8 @@ pub(crate) enum CliCommand {
     Logs(LogsArgs),
     /// Show live numbers of the cluster, its nodes and functions
     Top(TopArgs),
+    /// Show the calls, failures, processor time and bytes of a period
+    Usage(UsageArgs),
     /// Publish the newest version of a function, so that it is retained
     Publish(PublishArgs),
     /// Manage aliases: names for versions
@@ -328,6 +332,7 @@ impl Cli {
     pub(crate) fn format(&self) -> OutputFormat {
         let after_command = match &self.command {
             CliCommand::Dev(args) => args.output.format,
+            CliCommand::Usage(args) => args.output_format(),
             CliCommand::Start(args) => args.output.format,
             CliCommand::Serve(args) => args.output.format,
             CliCommand::New(args) => args.output.format,
@@ -351,8 +356,10 @@ impl Cli {
 
     /// Whether the command talks to the cluster of `--api` or of a context.
     pub(crate) fn is_client(&self) -> bool {
-        matches!(self.command, CliCommand::Invoke(_) | CliCommand::Result(_) | CliCommand::Object(_))
-            || self.client_args().is_some()
+        matches!(
+            self.command,
+            CliCommand::Invoke(_) | CliCommand::Result(_) | CliCommand::Object(_) | CliCommand::Usage(_)
+        ) || self.client_args().is_some()
     }
 
     /// The URL of the API, if the user has named one.
@@ -360,6 +367,7 @@ impl Cli {
         let after_command = match &self.command {
             CliCommand::Invoke(args) => args.api.clone(),
             CliCommand::Result(args) => args.api.clone(),
+            CliCommand::Usage(args) => args.api.clone(),
             CliCommand::Object(ObjectCommand::Get(args)) => args.api.clone(),
             _ => self.client_args().and_then(|client| client.api.clone()),
         };
@@ -444,6 +452,7 @@ impl Cli {
             | CliCommand::Recover(_)
             | CliCommand::Invoke(_)
             | CliCommand::Result(_)
+            | CliCommand::Usage(_)
             | CliCommand::Login(_)
             | CliCommand::Context(_)
             | CliCommand::Settings

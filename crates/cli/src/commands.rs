@@ -43,6 +43,7 @@ mod target; // the cluster and namespace of a command
 mod token;
 mod top;
 mod triggers;
+mod usage;
 mod watch; // `up --watch`
 mod workflows;
 
@@ -126,6 +127,7 @@ fn dispatch(context: CommandContext, command: CliCommand) -> Result<(), CliError
         CliCommand::Logs(args) => run_client(logs::run(&context, &args)),
         CliCommand::Doctor(args) => run_client(doctor::run(&context, &args)),
         CliCommand::Top(args) => run_client(top::run(&context, &args)),
+        CliCommand::Usage(args) => run_client(usage::run(&context, &args)),
         CliCommand::Schedule(command) => run_client(triggers::schedule(&context, &command)),
         CliCommand::Trigger(command) => run_client(triggers::trigger(&context, &command)),
         CliCommand::Publish(args) => run_client(releases::publish(&context, &args)),

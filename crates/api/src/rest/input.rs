@@ -145,6 +145,44 @@ pub(super) struct RouteStatsQuery {
     pub(super) name: Option<String>,
 }
 
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct UsageQuery {
+    /// The start of the period, in milliseconds since the epoch. Default: 24 hours before its end.
+    pub(super) since_ms: Option<u64>,
+    /// Its end. Default: now.
+    pub(super) until_ms: Option<u64>,
+    /// What has a row: `function`, `namespace`, `day` or `hour`. Default: `function`.
+    #[param(value_type = String)]
+    pub(super) by: UsageRows,
+    /// Only functions in this namespace.
+    pub(super) namespace: Option<String>,
+    /// Only functions with this name.
+    pub(super) function: Option<String>,
+    /// `json` or `csv`. Default: `json`.
+    #[param(value_type = String)]
+    pub(super) format: UsageFormat,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum UsageRows {
+    #[default]
+    Function,
+    Namespace,
+    Day,
+    Hour,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum UsageFormat {
+    #[default]
+    Json,
+    Csv,
+}
+
 /// A flag may stand without a value: `?follow`.
 pub(super) fn parse_flag<'de, D: Deserializer<'de>>(value: D) -> Result<bool, D::Error> {
     match String::deserialize(value)?.as_str() {

@@ -1,4 +1,4 @@
-//! Live numbers: one document, or one per second.
+//! Live numbers, as one document or one per second, and the numbers of the past.
 
 use std::sync::Arc;
 
@@ -11,16 +11,17 @@ use axum::{
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::header;
+use onrush_stats::{HALF_HOUR_MS, HALF_HOURS_PER_DAY, UsageGrouping};
 use onrush_types::FunctionRef;
 
 use super::{
     endpoint::endpoints,
-    input::{PathParams, QueryParams, RouteStatsQuery, StatsQuery},
+    input::{PathParams, QueryParams, RouteStatsQuery, StatsQuery, UsageFormat, UsageQuery, UsageRows},
     openapi::schemas::Errors,
 };
 use crate::{
     Api, ApiError, parse,
-    views::{CallSamplesView, DayView, RouteStatsView, StatsView},
+    views::{CallSamplesView, DayView, RouteStatsView, StatsView, UsageView},
 };
 
 endpoints! {
@@ -28,6 +29,7 @@ endpoints! {
     get_day => ReadCluster,
     get_route_stats => ReadCluster,
     get_call_samples => ReadLogs,
+    get_usage => ReadFunctions,
 }
 
 /// Returns rates and latencies of recent calls, for the cluster, its nodes and its functions.
@@ -92,6 +94,34 @@ async fn get_call_samples(
     PathParams((namespace, name)): PathParams<(String, String)>,
 ) -> Result<Json<CallSamplesView>, ApiError> {
     Ok(Json(api.call_samples(&parse::function_name(&namespace, &name)?).await?))
+}
+
+/// Returns the calls, failures, refusals, processor time and bytes of a period, for the functions that the caller may
+/// read. Hours are kept for 14 days, and days for 400.
+#[utoipa::path(
+    get, path = "/v1/usage",
+    params(UsageQuery),
+    responses((status = 200, content((UsageView = "application/json"), (String = "text/csv"))), Errors<400, 503>),
+)]
+async fn get_usage(
+    State(api): State<Arc<Api>>,
+    QueryParams(query): QueryParams<UsageQuery>,
+) -> Result<Response, ApiError> {
+    let namespace = query.namespace.as_deref().map(parse::namespace).transpose()?;
+    let function = query.function.as_deref().map(|name| parse::field("function", name)).transpose()?;
+    let until_ms = query.until_ms.unwrap_or(u64::MAX).min(api.now_ms() + 1);
+    let since_ms = query.since_ms.unwrap_or(until_ms.saturating_sub(HALF_HOURS_PER_DAY * HALF_HOUR_MS));
+    let grouping = match query.by {
+        UsageRows::Function => UsageGrouping::Function,
+        UsageRows::Namespace => UsageGrouping::Namespace,
+        UsageRows::Day => UsageGrouping::Day,
+        UsageRows::Hour => UsageGrouping::Hour,
+    };
+    let usage = api.usage(since_ms..until_ms, grouping, namespace, function).await?;
+    Ok(match query.format {
+        UsageFormat::Json => Json(usage).into_response(),
+        UsageFormat::Csv => ([(header::CONTENT_TYPE, "text/csv")], usage.to_csv()).into_response(),
+    })
 }
 
 #[cfg(test)]

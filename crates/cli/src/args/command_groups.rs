@@ -11,7 +11,7 @@ pub(super) const COMMAND_GROUPS: [(&str, &[&str]); 8] = [
     ("Call", &["invoke", "result", "queue", "dlq", "schedule", "trigger", "stream", "workflow", "channel"]),
     ("Route requests", &["route", "filter", "cache", "host"]),
     ("Store data", &["secret", "kv", "object", "db"]),
-    ("Observe", &["logs", "top", "dashboard", "doctor", "audit"]),
+    ("Observe", &["logs", "top", "usage", "dashboard", "doctor", "audit"]),
     ("Operate a cluster", &["start", "settings", "node", "cluster", "token", "backup", "restore", "recover"]),
     ("Set up this client", &["login", "context", "completion"]),
 ];

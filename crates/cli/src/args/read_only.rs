@@ -40,6 +40,7 @@ impl Cli {
                 | CliCommand::Token(TokenCommand::List(_))
                 | CliCommand::Top(_)
                 | CliCommand::Trigger(_)
+                | CliCommand::Usage(_)
                 | CliCommand::Workflow(
                     WorkflowCommand::List(_)
                         | WorkflowCommand::Status(_)

@@ -1,6 +1,6 @@
 //! `top`: live numbers of the cluster, its nodes, functions and routes.
 
-mod live_numbers; // the stream of documents, and the connection to it
+pub(super) mod live_numbers; // the stream of documents, and the connection to it
 mod routes; // the requests of routes, and their tables
 mod screen; // what the terminal shows, and its keys
 mod tables; // lines of nodes and functions (pure)

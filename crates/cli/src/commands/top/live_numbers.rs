@@ -100,14 +100,24 @@ fn request(path: &str, functions: &[String]) -> Result<Request<Body>, CliError> 
     request.map_err(|error| CliError::internal(error.to_string()))
 }
 
-pub(super) fn parse_document<T: DeserializeOwned>(text: &[u8]) -> Result<T, CliError> {
+/// Reads one document of REST.
+pub(in crate::commands) async fn read_document<T: DeserializeOwned>(
+    client: &ApiClient,
+    path: &str,
+) -> Result<T, CliError> {
+    let request = Request::builder().uri(path).body(Body::default());
+    let response = client.send(request.map_err(|error| CliError::internal(error.to_string()))?).await?;
+    parse_document(&response.bytes().await.map_err(|error| interrupted(&error))?)
+}
+
+fn parse_document<T: DeserializeOwned>(text: &[u8]) -> Result<T, CliError> {
     serde_json::from_slice(text).map_err(|error| match serde_json::from_slice::<ErrorDocument>(text) {
         Ok(document) => CliError::new(Code::from_name(&document.code).unwrap_or(Code::Internal), document.message),
         Err(_) => CliError::internal(format!("the node sent an invalid document: {error}")),
     })
 }
 
-pub(super) fn interrupted(error: &dyn std::error::Error) -> CliError {
+fn interrupted(error: &dyn std::error::Error) -> CliError {
     CliError::new(Code::Unavailable, format!("the response broke off: {error}"))
 }
 

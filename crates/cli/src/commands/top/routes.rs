@@ -2,12 +2,10 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use http::Request;
 use onrush_api::views::{RouteStatsView, RouteTotalsView};
-use reqwest::Body;
 use tokio::sync::watch;
 
-use super::live_numbers::{interrupted, parse_document};
+use super::live_numbers::read_document;
 use crate::{
     client::{ApiClient, ConnectionOptions, parse_route_name},
     error::CliError,
@@ -45,9 +43,7 @@ pub(super) fn select_routes(route: Option<&str>, namespace: Option<&str>) -> Res
 }
 
 pub(super) async fn read_routes(client: &ApiClient, path: &str) -> Result<RouteStatsView, CliError> {
-    let request = Request::builder().uri(path).body(Body::default());
-    let response = client.send(request.map_err(|error| CliError::internal(error.to_string()))?).await?;
-    parse_document(&response.bytes().await.map_err(|error| interrupted(&error))?)
+    read_document(client, path).await
 }
 
 /// Reads the requests again and again, while the screen shows them.
