@@ -19,7 +19,15 @@ import { storePage, storesPage } from "./pages/stores.js";
 import { tryPage } from "./pages/try.js";
 import { runPage, workflowsPage } from "./pages/workflows.js";
 import { setUpTheme } from "./theme.js";
-import { failure, heading, link } from "./widgets.js";
+import { failure, heading, link, loaded } from "./widgets.js";
+
+/** Its code is loaded when it is first opened. @param {PageContext} context */
+const usagePage = (context) =>
+  loaded(
+    context.signal,
+    () => import("./pages/usage.js"),
+    (module) => module.usagePage(context),
+  );
 
 /** @type {Map<string, {title: string, page: (context: PageContext) => Child, below?: string}>} */
 const ROUTES = new Map(
@@ -35,6 +43,7 @@ const ROUTES = new Map(
     runs: { title: "Run", page: runPage, below: "workflows" },
     stores: { title: "Stores", page: (context) => (context.argument ? storePage : storesPage)(context) },
     nodes: { title: "Nodes", page: nodesPage },
+    usage: { title: "Usage", page: usagePage },
     try: { title: "Try", page: tryPage },
     deploy: { title: "Deploy", page: deployPage },
   }),

@@ -156,6 +156,16 @@ export function dayColumns(day, nameOf) {
   ];
 }
 
+/**
+ * A call that succeeds can have had requests refused, so there can be more refusals than calls.
+ * @type {(calls: number[], errors: number[], refusals: number[]) => Layer[]}
+ */
+export const callLayers = (calls, errors, refusals) => [
+  { name: "succeeded", tone: "", counts: calls.map((count, index) => count - errors[index] - refusals[index]) },
+  { name: "refused", tone: "warn", counts: refusals },
+  { name: "failed", tone: "bad", counts: errors },
+];
+
 /** @param {Day} day */
 export function dayChart({ start_ms, interval_ms, functions, missing_nodes }) {
   const [calls, errors, refusals] = /** @type {const} */ (["calls", "errors", "refusals"]).map((kind) =>
@@ -163,11 +173,6 @@ export function dayChart({ start_ms, interval_ms, functions, missing_nodes }) {
   );
   const peak = Math.max(...calls);
   const startOf = (/** @type {number} */ index) => time(start_ms + index * interval_ms).slice(0, -3);
-  const layers = [
-    { name: "succeeded", tone: "", counts: calls.map((count, index) => count - errors[index] - refusals[index]) },
-    { name: "refused", tone: "warn", counts: refusals },
-    { name: "failed", tone: "bad", counts: errors },
-  ];
   const lastFailure = errors.findLastIndex(Boolean);
   return [
     facts({
@@ -177,18 +182,18 @@ export function dayChart({ start_ms, interval_ms, functions, missing_nodes }) {
       "Busiest half hour": peak ? plural(peak, "call") : null,
       "Last failure": lastFailure >= 0 && `after ${startOf(lastFailure)}`,
     }),
-    barChart("Calls by half hour", layers, startOf),
-    missing_nodes.length > 0 && hint(`The calls of ${missing_nodes.join(", ")} are missing.`),
+    barChart("Calls by half hour", callLayers(calls, errors, refusals), startOf),
+    missing_nodes.length > 0 && hint(`The latest calls of ${missing_nodes.join(", ")} may be missing.`),
   ];
 }
 
 /**
  * Stacked bars, one for each interval.
  * @param {string} label
- * @param {{name: string, tone: string, counts: number[]}[]} layers from the base to the top
+ * @param {Layer[]} layers from the base to the top
  * @param {(index: number) => string} startOf
  */
-export function barChart(label, layers, startOf) {
+export function barChart(label, layers, startOf, end = "now") {
   const columns = layers[0].counts.map((_, index) =>
     layers.map((layer) => ({ ...layer, count: layer.counts[index] })).filter(({ count }) => count > 0),
   );
@@ -207,6 +212,6 @@ export function barChart(label, layers, startOf) {
   const ticks = starts.map((start) => h("span", {}, start.split(" ").at(-1)));
   return [
     h("div", { class: bars.length > 100 ? "bars dense" : "bars", role: "img", "aria-label": label }, bars),
-    h("small", { class: "axis" }, ticks, "now"),
+    h("small", { class: "axis" }, ticks, end),
   ];
 }

@@ -78,7 +78,8 @@ function ofLetters({ calls, next }) {
 const ofDay = (day) =>
   rankFunctions(day).flatMap(({ name, errors, refusals }) => {
     if (!errors && !refusals) return [];
-    const outcome = errors ? "failed" : `${refusals > 1 ? "were" : "was"} refused`;
+    const refused = `${refusals > 1 ? "were" : "was"} refused`;
+    const outcome = errors ? `failed${refusals ? `, and ${refusals} ${refused},` : ""}` : refused;
     const text = `${plural(errors || refusals, "call")} of ${shortName(name)} ${outcome} in the last 24 hours.`;
     return { text, href: `#/functions/${name}` };
   });

@@ -3,7 +3,7 @@
 import { check, send } from "./api.js";
 import { fill, h } from "./dom.js";
 import { bytes, duration } from "./format.js";
-import { failure, hint } from "./widgets.js";
+import { failure, hint, waterfall } from "./widgets.js";
 
 const MAX_BODY = 16 << 20;
 const MAX_TEXT = 64 << 10;
@@ -22,16 +22,13 @@ export function phases(header) {
   const times = new Map([...header.matchAll(/([\w-]+);dur=([\d.]+)/g)].map(([, name, ms]) => [name, Number(ms)]));
   const total = times.get("first-byte");
   if (!total) return null;
-  let start = 0;
-  const rows = Object.entries(PHASES).map(([name, meaning]) => {
+  let endMs = 0;
+  const rows = Object.entries(PHASES).map(([name, detail]) => {
     const ms = times.get(name) ?? 0;
-    const bar = h("i");
-    bar.style.marginLeft = `${Math.min(99, (100 * start) / total)}%`;
-    bar.style.width = `${(100 * ms) / total}%`;
-    start += ms;
-    return h("li", {}, h("span", {}, name, h("small", {}, meaning)), h("div", {}, bar), h("span", {}, duration(ms)));
+    endMs += ms;
+    return { name, detail, startMs: endMs - ms, ms };
   });
-  return [h("h3", {}, `${duration(total)} to the first byte`), h("ol", { class: "phases" }, rows)];
+  return [h("h3", {}, `${duration(total)} to the first byte`), waterfall(rows, total)];
 }
 
 /** Reads up to `MAX_BODY`. `problem` says why a part is missing. @param {Response} response */

@@ -112,6 +112,42 @@ interface Day {
   missing_nodes: string[];
 }
 
+type Period = { sinceMs: number; untilMs: number };
+type Layer = { name: string; tone: string; counts: number[] };
+type Phase = { name: string; detail: string; startMs: number; ms: number };
+
+type UsageCounts = Record<
+  "calls" | "failed" | "refused" | "cpu_seconds" | "bytes_sent" | "from_files" | "from_cache",
+  number
+>;
+type UsageRow = UsageCounts & { start?: string; namespace: string; function: string };
+
+interface Usage {
+  since_ms: number;
+  until_ms: number;
+  rows: UsageRow[];
+  core_hours_present: number | null;
+  core_hours_used: number | null;
+  missing_nodes: string[];
+}
+
+interface CallSample {
+  id: string;
+  version: number;
+  node: string;
+  ended_ms: number;
+  method: string;
+  path: string;
+  outcome: string;
+  duration_ms: number;
+  queued_ms: number;
+  steps: { kind: string; detail: string; start_ms: number; duration_ms: number; outcome: string }[];
+  further_steps: number;
+  further_steps_ms: number;
+}
+
+type CallSamples = { slowest: CallSample[]; failed: CallSample[]; missing_nodes: string[] };
+
 interface RouteStats {
   start_ms: number;
   interval_ms: number;

@@ -109,6 +109,17 @@ export const numberColumns = (read) => [
   { title: "p99", class: "number minor", cell: (row) => liveCell(() => duration(read(row)?.p99_ms)) },
 ];
 
+/** Phases as bars on one axis of time. @param {Phase[]} phases @param {number} totalMs */
+export function waterfall(phases, totalMs) {
+  const rows = phases.map(({ name, detail, startMs, ms }) => {
+    const bar = h("i");
+    bar.style.marginLeft = `${Math.min(99, (100 * startMs) / totalMs)}%`;
+    bar.style.width = `${(100 * ms) / totalMs}%`;
+    return h("li", {}, h("span", {}, name, h("small", {}, detail)), h("div", {}, bar), h("span", {}, duration(ms)));
+  });
+  return h("ol", { class: "phases" }, rows);
+}
+
 /**
  * Links to the first and the next page of a list.
  * @param {string | null | false} [first]

@@ -52,6 +52,7 @@ const FILES: &[StaticFile] = static_files![
     "format.js",
     "health.js",
     "live.js",
+    "period.js",
     "reply.js",
     "sha256.js",
     "stream.js",
@@ -71,10 +72,12 @@ const FILES: &[StaticFile] = static_files![
     "pages/queues.js",
     "pages/requests.js",
     "pages/routes.js",
+    "pages/samples.js",
     "pages/sign-in.js",
     "pages/stores.js",
     "pages/triggers.js",
     "pages/try.js",
+    "pages/usage.js",
     "pages/workflows.js",
 ];
 

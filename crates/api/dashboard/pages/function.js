@@ -12,6 +12,7 @@ import { badge, buttonLink, card, facts, field, heading, hint, loaded, table, te
 import { appCard, origin, readApp } from "./apps.js";
 import { channelCard } from "./overview.js";
 import { addressList } from "./routes.js";
+import { samplesCard } from "./samples.js";
 import { triggerList } from "./triggers.js";
 
 /** The built-in component, which runs as a function of each namespace. */
@@ -36,6 +37,7 @@ export function functionPage({ argument, signal }) {
       buttonLink(`#/try/${name}`, "Try"),
       buttonLink(`#/logs/${name}`, "Logs"),
       buttonLink(`#/queues/${name}`, "Queue"),
+      buttonLink(`#/usage/${name}`, "Usage"),
       buttonLink(`#/deploy/${name}`, "Deploy"),
       action("Remove", short, remove, { title: `Remove ${short}?`, text, typed: short }),
     ),
@@ -46,6 +48,7 @@ export function functionPage({ argument, signal }) {
     ),
     tiles((stats) => numbersOfFunction(name, stats)),
     usageCard(name),
+    samplesCard(name, signal),
     channelCard(name),
     loaded(signal, describe, ([described, app]) => [
       described.start_failures && card("Nodes that cannot start it", startFailures(described.start_failures)),

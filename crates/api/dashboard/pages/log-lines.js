@@ -1,13 +1,14 @@
-// Lines of a function's log, the oldest first: those of one call, and those around a time.
+// Lines of a function's log, the oldest first: those of one call, around a time, and of a period.
 
-import { pathOf } from "../api.js";
+import { pathOf, search } from "../api.js";
 import { h } from "../dom.js";
 import { time, timeOfId } from "../format.js";
+import { periodQuery } from "../period.js";
 import { readLines } from "../stream.js";
 import { hint, link, loaded } from "../widgets.js";
 
 export const SHOWN_LINES = 500;
-/** The most lines that a node sends by default. It sends the newest, so older lines can be out of reach. */
+/** The most lines that the page reads of each node to find those of a call. */
 export const MAX_TAIL = 10_000;
 /** A line can reach the node this long after the response. */
 const LATE_MS = 300;
@@ -42,14 +43,15 @@ export const logList = (...lines) => h("ol", { class: "log", tabindex: 0, "aria-
 /**
  * @param {AbortSignal} signal
  * @param {string} name
- * @param {number} sinceMs
+ * @param {Period} period
  * @param {(line: LogLine) => boolean} isWanted
  */
-async function readSince(signal, name, sinceMs, isWanted) {
+async function readNewest(signal, name, { sinceMs, untilMs }, isWanted) {
   /** @type {LogLine[]} */
   const lines = [];
   let count = 0;
-  await readLines(`${pathOf(name)}/logs?tail=${MAX_TAIL}&since_ms=${Math.floor(sinceMs)}`, signal, (line) => {
+  const query = `tail=${MAX_TAIL}&since_ms=${Math.floor(sinceMs)}&until_ms=${Math.ceil(untilMs)}`;
+  await readLines(`${pathOf(name)}/logs?${query}`, signal, (line) => {
     count++;
     if (isWanted(line)) lines.push(line);
   });
@@ -58,7 +60,7 @@ async function readSince(signal, name, sinceMs, isWanted) {
 
 /** @param {boolean} isCut */
 const cutHint = (isCut) =>
-  isCut && hint(`Lines may be missing: the function has written ${MAX_TAIL} since. A search of its log finds them.`);
+  isCut && hint(`Lines may be missing: the function has written more than ${MAX_TAIL}. Its whole log has them.`);
 
 /**
  * The lines with a call's id, and the lines without any id from the time of its attempts.
@@ -72,7 +74,8 @@ export function callLog(signal, name, id, spans) {
     invocation ? invocation === id : spans.some(({ fromMs, toMs }) => at_ms >= fromMs && at_ms <= toMs + LATE_MS);
   const read = async () => {
     await new Promise((resume) => setTimeout(resume, LATE_MS));
-    return readSince(signal, name, Math.min(timeOfId(id), ...spans.map(({ fromMs }) => fromMs)), isWanted);
+    const sinceMs = Math.min(timeOfId(id), ...spans.map(({ fromMs }) => fromMs));
+    return readNewest(signal, name, { sinceMs, untilMs: Number.MAX_SAFE_INTEGER }, isWanted);
   };
   return loaded(signal, read, ({ lines, isCut }) => {
     const list = logList(logLines(name, lines.slice(-SHOWN_LINES)));
@@ -89,7 +92,7 @@ export function callLog(signal, name, id, spans) {
 
 /** @param {AbortSignal} signal @param {string} name @param {number} atMs */
 export function logAround(signal, name, atMs) {
-  const read = () => readSince(signal, name, atMs - AROUND_MS, (line) => line.at_ms <= atMs + AROUND_MS);
+  const read = () => readNewest(signal, name, { sinceMs: atMs - AROUND_MS, untilMs: atMs + AROUND_MS }, () => true);
   return loaded(signal, read, ({ lines, isCut }) => {
     const found = lines.findIndex((line) => line.at_ms >= atMs);
     const first = Math.max(0, found - SHOWN_LINES / 2);
@@ -100,6 +103,44 @@ export function logAround(signal, name, atMs) {
       lines.length ? logList(items) : hint("The log has no line from this time."),
       cutHint(isCut),
       h("p", {}, link(`#/logs/${name}`, "The whole log")),
+    ];
+  });
+}
+
+/**
+ * One page of the lines of a period.
+ * @param {AbortSignal} signal
+ * @param {string} name
+ * @param {Period} period
+ * @param {string} grep
+ * @param {number} skip how many lines of the period's first millisecond earlier pages have shown
+ */
+export function logOfPeriod(signal, name, { sinceMs, untilMs }, grep, skip) {
+  const read = async () => {
+    /** @type {LogLine[]} */
+    const lines = [];
+    const full = new AbortController();
+    const query = search({ since_ms: String(sinceMs), until_ms: String(untilMs), grep });
+    const add = (/** @type {LogLine} */ line) => lines.push(line) > skip + SHOWN_LINES && full.abort();
+    await readLines(`${pathOf(name)}/logs${query}`, AbortSignal.any([signal, full.signal]), add).catch((error) => {
+      if (!full.signal.aborted) throw error;
+    });
+    return lines;
+  };
+  return loaded(signal, read, (lines) => {
+    const next = lines[skip + SHOWN_LINES];
+    const shown = lines.slice(skip, skip + SHOWN_LINES);
+    const seen = next && String(skip + SHOWN_LINES - lines.findIndex((line) => line.at_ms === next.at_ms));
+    const later = next && search({ ...periodQuery({ sinceMs: next.at_ms, untilMs }), grep, skip: seen });
+    return [
+      shown.length ? logList(logLines(name, shown)) : hint("The log has no such line from this period."),
+      later ? hint(`These are ${SHOWN_LINES} lines, and the period has more.`) : null,
+      h(
+        "p",
+        { class: "row" },
+        later ? link(`#/logs/${name}${later}`, "Later lines") : null,
+        link(`#/logs/${name}`, "The live log"),
+      ),
     ];
   });
 }

@@ -5,6 +5,7 @@ import { path, pathOf, search } from "../api.js";
 import { dayColumns, rankFunctions, readDay } from "../chart.js";
 import { fill, h } from "../dom.js";
 import { shortName, time } from "../format.js";
+import { periodForm, periodQuery, readPeriod } from "../period.js";
 import { follow } from "../stream.js";
 import {
   card,
@@ -20,7 +21,7 @@ import {
   table,
   textInput,
 } from "../widgets.js";
-import { MAX_TAIL, SHOWN_LINES, logAround, logLines, logList } from "./log-lines.js";
+import { MAX_TAIL, SHOWN_LINES, logAround, logLines, logList, logOfPeriod } from "./log-lines.js";
 import { openCalls } from "./queues.js";
 
 const KEPT_LINES = 2000;
@@ -53,7 +54,23 @@ export function logsPage({ argument, query, signal }) {
         ]
       : atMs
         ? card(`${title} around ${time(atMs)}`, logAround(signal, argument, atMs))
-        : card(title, logView(argument, signal)),
+        : [
+            !query.has("since") && card(title, logView(argument, signal)),
+            card(query.has("since") ? title : "An earlier period", periodView(argument, query, signal)),
+          ],
+  ];
+}
+
+/** @param {string} name @param {URLSearchParams} query @param {AbortSignal} signal */
+function periodView(name, query, signal) {
+  const period = readPeriod(query, 1);
+  const grep = query.get("grep") ?? "";
+  const text = textInput({ value: grep });
+  const show = (/** @type {Period} */ chosen) =>
+    navigate(`#/logs/${name}${search({ ...periodQuery(chosen), grep: text.value })}`);
+  return [
+    periodForm("Show lines", period, show, field("With the text", text)),
+    query.has("since") && logOfPeriod(signal, name, period, grep, Number(query.get("skip"))),
   ];
 }
 

@@ -66,10 +66,10 @@ async fn an_unchanged_file_is_not_sent_again() {
 #[tokio::test]
 async fn a_browser_gets_less_than_60_kb() {
     let bench = bench();
-    // What browsers accept over HTTPS, and over plain HTTP.
+    // What browsers accept over HTTPS, and over plain HTTP. The screen Usage is loaded later.
     for (accepted, encoding) in [("gzip, deflate, br, zstd", "br"), ("gzip, deflate", "gzip")] {
         let mut total = 0;
-        for file in FILES {
+        for file in FILES.iter().filter(|file| file.name != "pages/usage.js") {
             let path = format!("/ui/{}", file.relative_url());
             let response = get_with_header(&bench, &path, "accept-encoding", accepted).await;
             assert_eq!(response.headers()["content-encoding"], encoding, "{path}");
