@@ -43,6 +43,7 @@ mod templates;
 mod tokens;
 mod triggers;
 mod upgrade;
+mod usage;
 mod v8_engine;
 mod watch;
 mod workers;
