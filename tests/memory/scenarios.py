@@ -135,8 +135,10 @@ async def fill_function_caches(trial: Trial, offered: int, functions: int) -> No
     count = offered // len(body)
     trial.deploy(script_tables(functions))
     [client] = await trial.connect(1)
-    for number in range(functions):
-        await client.call(f"GET /function/script-{number}/")
+    # The memory of the instances has a limit of its own, so they have reached their size before the measurement.
+    for number in range(20 * functions):
+        await client.call(f"PUT /function/script-{number % functions}/put/first", body)
+        await client.call(f"GET /function/script-{number % functions}/match/first")
     await trial.start_measuring()
 
     hits = 0

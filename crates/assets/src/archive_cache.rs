@@ -27,7 +27,9 @@ pub(crate) const BLOCK_BYTES: u64 = MAX_RANGE_BYTES;
 
 /// Includes what slow clients hold.
 pub(crate) const CONTENT_CACHE_BYTES: u64 = 256 << 20;
-const INDEX_CACHE_BYTES: u64 = 256 << 20;
+
+/// Indexes may take 256 MiB. The rest is for the one that is being loaded, and for evicted ones that requests still use.
+const INDEX_CACHE_BYTES: u64 = 176 << 20;
 
 /// Maximum number of blocks that are being read. They are in memory before the cache counts them.
 const MAX_BLOCK_READS: usize = 16;

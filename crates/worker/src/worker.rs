@@ -381,7 +381,7 @@ impl Worker {
         AdmissionRequest {
             function: if call.is_background() { function.background() } else { function },
             concurrency_cap,
-            body_bytes: buffered_bytes.unwrap_or(0),
+            body_bytes: buffered_bytes.unwrap_or_else(|| count_stream_bytes(call)),
             has_body: buffered_bytes != Some(0),
             deadline: call.deadline.instant(),
             timeout: limits.timeout,
@@ -450,6 +450,12 @@ async fn run_with_upload(
 ) -> Result<Response<Body>, InvokeError> {
     let reply = run_guest(Arc::clone(&life), prepared, call, permit.with_upload(upload.guard()));
     upload.hold_reply(&life, reply).await
+}
+
+/// What the connection of a streamed body holds of it while the call waits.
+fn count_stream_bytes(call: &Invocation) -> usize {
+    const BUFFER_BYTES: u64 = 64 << 10;
+    onrush_invoke::announced_length(call.request.headers()).unwrap_or(0).min(BUFFER_BYTES) as usize
 }
 
 impl Invoke for Worker {
