@@ -71,11 +71,12 @@ pub(crate) fn settings_from_wire(wire: v1::FunctionSpec) -> FunctionSettings {
         databases: wire.databases,
         warm_up: wire.warm_up,
         fetch_cache: wire.fetch_cache,
-        pictures: wire.pictures.map(|v1::Pictures { widths, qualities, remote, fonts }| Pictures {
+        pictures: wire.pictures.map(|v1::Pictures { widths, qualities, remote, fonts, language }| Pictures {
             widths,
             qualities,
             remote,
             fonts,
+            language,
         }),
         retries: wire.retries,
         max_age: duration(wire.max_age_ms),
@@ -138,8 +139,8 @@ pub fn spec_to_wire(spec: &FunctionSpec) -> v1::FunctionSpec {
     }
 }
 
-fn pictures_to_wire(Pictures { widths, qualities, remote, fonts }: Pictures) -> v1::Pictures {
-    v1::Pictures { widths, qualities, remote, fonts }
+fn pictures_to_wire(Pictures { widths, qualities, remote, fonts, language }: Pictures) -> v1::Pictures {
+    v1::Pictures { widths, qualities, remote, fonts, language }
 }
 
 /// The settings from which a spec follows.

@@ -135,6 +135,17 @@ impl Assets {
         Ok(response.inspect(|response| self.metrics.count_response(response.status())))
     }
 
+    /// The content of the file with exactly this path, also of a private one.
+    ///
+    /// # Errors
+    /// The archive cannot be read.
+    pub async fn open_file(&self, archive: ArtifactRef, path: &str) -> Result<Option<Body>, InvokeError> {
+        let site = self.cache.site(archive).await.map_err(unreadable)?;
+        let Some(file) = site.file(path) else { return Ok(None) };
+        let content = file.plain.extent;
+        self.cache.body(file.archive, content, 0..content.size).await.map(Some).map_err(unreadable)
+    }
+
     /// The response of [`Self::respond`] to a `GET`, if that is a file at its own address, in one block that is in
     /// memory.
     pub fn respond_from_memory(&self, request: FileRequest<'_>) -> Option<Response<Bytes>> {

@@ -13,7 +13,7 @@ use std::{
     thread,
 };
 
-use onrush_types::{ArtifactRef, Digest};
+use onrush_types::{ArtifactRef, Digest, PRIVATE_FILE_MARK};
 
 use crate::{
     IgnoreFile, RuleError, SiteOptions, WrittenArchive,
@@ -111,7 +111,7 @@ pub struct PackedSite {
     pub written: Vec<WrittenArchive>,
     /// All archives with files, for the next time.
     pub known: KnownArchives,
-    /// The paths of the files. Each starts with a slash.
+    /// The paths of the files that are served. Each starts with a slash.
     pub paths: Vec<String>,
 }
 
@@ -178,7 +178,8 @@ impl SitePlan {
             written.push(list);
             id
         };
-        Ok(PackedSite { archive, written, known, paths: self.files.into_iter().map(|file| file.path).collect() })
+        let paths = self.files.into_iter().map(|file| file.path).filter(|path| !path.contains(PRIVATE_FILE_MARK));
+        Ok(PackedSite { archive, written, known, paths: paths.collect() })
     }
 
     /// For each part, the hash of all that its archive is made from.

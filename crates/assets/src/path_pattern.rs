@@ -28,7 +28,8 @@ pub(crate) fn decode_path(path: &str) -> Option<Cow<'_, str>> {
     if !path.contains('%') {
         return Some(Cow::Borrowed(path));
     }
-    if path.contains("%00") {
+    // `ENCODED_SLASH` and `PRIVATE_FILE_MARK`.
+    if path.contains("%00") || path.contains("%01") {
         return None;
     }
     let path = path.replace("%2F", ENCODED_SLASH).replace("%2f", ENCODED_SLASH);

@@ -3,9 +3,16 @@
 
 use std::sync::Arc;
 
-use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, Feature, Label, NodeInfo};
+use onrush_types::{ClusterVersion, ClusterView, Code, CodedError, Feature, FunctionSpec, Label, NodeInfo};
 
 use crate::{Catalog, Command, NodeRecord};
+
+fn required_by_spec(spec: &FunctionSpec) -> ClusterVersion {
+    let has_cards = spec.pictures.iter().any(|it| it.language.is_some() || it.private_fonts().next().is_some());
+    let features = [(spec.process.read_only_image, Feature::ReadOnlyImages), (has_cards, Feature::Cards)];
+    let used = features.into_iter().filter(|(is_used, _)| *is_used);
+    used.map(|(_, feature)| feature.since()).max().unwrap_or(ClusterVersion::FIRST)
+}
 
 impl Command {
     /// The first cluster version that supports this command with all its fields, or [`ClusterVersion::FIRST`] if each
@@ -14,9 +21,9 @@ impl Command {
         match self {
             Self::Requested(request) => request.command.required_version().max(Feature::RequestReceipts.since()),
             Self::SetLevel { level, .. } => *level,
-            Self::PutFunction { spec, .. } if spec.process.read_only_image => Feature::ReadOnlyImages.since(),
-            Self::ApplyRelease(plan) if plan.content.functions.values().any(|spec| spec.process.read_only_image) => {
-                Feature::ReadOnlyImages.since()
+            Self::PutFunction { spec, .. } => required_by_spec(spec),
+            Self::ApplyRelease(plan) => {
+                plan.content.functions.values().map(required_by_spec).max().unwrap_or(ClusterVersion::FIRST)
             }
             Self::FormCluster { .. }
             | Self::AllocateNode { .. }
@@ -49,8 +56,6 @@ impl Command {
             | Self::EndEra { .. }
             | Self::ForgetApp { .. }
             | Self::SetWorkflow { .. }
-            | Self::PutFunction { .. }
-            | Self::ApplyRelease(_)
             | Self::ClaimNamespace { .. }
             | Self::GrantStream { .. }
             | Self::GrantHost { .. } => ClusterVersion::FIRST,

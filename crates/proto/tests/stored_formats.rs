@@ -601,6 +601,7 @@ fn specs() -> impl Strategy<Value = FunctionSpec> {
                 qualities: vec![75],
                 remote: names.0.clone(),
                 fonts: names.1.clone(),
+                language: names.0.first().cloned(),
             }),
             assets: idempotent.then_some(artifact),
             asset_parts: vec![artifact; names.0.len()],

@@ -52,13 +52,15 @@ pub enum Feature {
     KeyChecks,
     /// The usage of functions is kept in a store, which counts against no quota but its own.
     StoredUsage,
+    /// `pictures` may have a `language` and private fonts, and the owner of a card gets its photos beside it.
+    Cards,
 }
 
 impl Feature {
     /// The first cluster version with the feature.
     pub const fn since(self) -> ClusterVersion {
         ClusterVersion(match self {
-            Self::ReadOnlyImages | Self::NoOlderInterpreters => 11,
+            Self::ReadOnlyImages | Self::NoOlderInterpreters | Self::Cards => 11,
             Self::StorageRole => 9,
             Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
             Self::RequestReceipts | Self::PermitLoans | Self::KeyChecks | Self::StoredUsage => 11,

@@ -19,7 +19,7 @@ pub use self::{
     async_policy::{AsyncPolicy, CallDestination},
     document::FunctionSettings,
     part_index::PartIndex,
-    pictures::Pictures,
+    pictures::{PRIVATE_FILE_MARK, Pictures},
     program::{Affinity, ImageRef, ProcessSpec},
     queue_limits::{FlowLimits, QueueLimits},
     runtime_name::{Language, ManagedRuntime, RuntimeName},

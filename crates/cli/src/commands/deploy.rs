@@ -86,9 +86,9 @@ pub(super) async fn run(context: &CommandContext, args: &DeployArgs) -> Result<(
             None => parse_function_name(name, context.namespace.as_deref())?,
         };
         warn_of_unused_manifest(&name);
-        let assets = args.assets.clone().map(AssetFolder::new);
+        let folders = site::SiteFolders { assets: args.assets.clone().map(AssetFolder::new), project: ".".as_ref() };
         let function =
-            FunctionToDeploy::read(context, name, source, assets, settings, &mut SourceCache::default()).await?;
+            FunctionToDeploy::read(context, name, source, folders, settings, &mut SourceCache::default()).await?;
         warn_of_script(&function, None);
         let client = context.connect().await?;
         check_chosen_engine(&client, &function).await?;
@@ -159,12 +159,13 @@ pub(super) async fn deploy_manifest(
         };
         let name = function_name(context, label)?;
         let assets = function.assets.as_ref().map(|assets| assets.below(directory));
+        let folders = site::SiteFolders { assets, project: directory };
         let mut settings = function.settings();
         // The version lacks the command, so the next `up` is a change, and runs it.
         if flags.is_watching && settings.before_release.take().is_some() {
             output::print_note(format_args!("note: {name}: --watch does not run before-release; `onrush up` does"));
         }
-        functions.push(FunctionToDeploy::read(context, name, source, assets, settings, &mut sources).await?);
+        functions.push(FunctionToDeploy::read(context, name, source, folders, settings, &mut sources).await?);
     }
     functions.iter().try_for_each(|function| function.check_pages(&manifest.routes))?;
     functions.iter().for_each(|function| warn_of_script(function, Some(manifest)));

@@ -6,7 +6,7 @@ mod ignore_files; // .assetsignore, and .gitignore in a project's own folder
 mod private_files; // credentials and backups
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     fs, io, mem,
     path::{Path, PathBuf},
 };
@@ -20,7 +20,7 @@ use onrush_assets::{
     credentials::{self, CredentialPolicy},
     is_built_code,
 };
-use onrush_types::{ArtifactRef, Code, decode_text};
+use onrush_types::{ArtifactRef, Code, Pictures, decode_text};
 
 pub use self::build_output::IgnoredWebFiles;
 pub(super) use self::{build_output::is_for_browsers, ignore_files::rule_for};
@@ -95,6 +95,31 @@ fn list_with_cache(
 }
 
 impl ListedSite {
+    /// A site without files, for the project in this folder.
+    pub fn empty(project: &Path) -> Self {
+        let earlier = EarlierDeploy::load(earlier_deploy::open_cache(), project);
+        Self { directory: project.to_owned(), earlier, source: SiteSource::default() }
+    }
+
+    /// Adds the fonts that are files of the project. They are never served.
+    ///
+    /// # Errors
+    /// One cannot be read.
+    pub fn add_private_fonts(&mut self, pictures: &Pictures, project: &Path) -> Result<(), ProjectError> {
+        for font in pictures.private_fonts().collect::<BTreeSet<_>>() {
+            let location = project.join(font);
+            let file = SourceFile::read(Pictures::path_in_archive(font), location.clone()).map_err(|error| {
+                let advice = "a path without a leading slash is a file of the project, and one with it a static file";
+                ProjectError::new(
+                    Code::BadRequest,
+                    format!("pictures: fonts: {}: {error}; {advice}", location.display()),
+                )
+            })?;
+            self.source.files.push(file);
+        }
+        Ok(())
+    }
+
     /// # Errors
     /// A rule is invalid.
     pub fn plan(self) -> Result<PlannedSite, ProjectError> {

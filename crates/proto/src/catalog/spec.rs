@@ -61,14 +61,14 @@ impl TryFrom<internal::ImageRef> for ImageRef {
 }
 
 impl From<Pictures> for internal::Pictures {
-    fn from(Pictures { widths, qualities, remote, fonts }: Pictures) -> Self {
-        Self { widths, qualities, remote, fonts }
+    fn from(Pictures { widths, qualities, remote, fonts, language }: Pictures) -> Self {
+        Self { widths, qualities, remote, fonts, language }
     }
 }
 
 impl From<internal::Pictures> for Pictures {
-    fn from(internal::Pictures { widths, qualities, remote, fonts }: internal::Pictures) -> Self {
-        Self { widths, qualities, remote, fonts }
+    fn from(internal::Pictures { widths, qualities, remote, fonts, language }: internal::Pictures) -> Self {
+        Self { widths, qualities, remote, fonts, language }
     }
 }
 

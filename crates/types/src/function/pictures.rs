@@ -13,6 +13,9 @@ use crate::EgressRule;
 /// The most entries of each list.
 const MAX_ENTRIES: usize = 32;
 
+/// No request gets a file of an archive whose path has this.
+pub const PRIVATE_FILE_MARK: &str = "\u{1}";
+
 /// What `/cdn-cgi/image/` and `env.IMAGES` may do for a function. `true` stands for the defaults.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -26,9 +29,13 @@ pub struct Pictures {
     /// Other hosts that sources may come from, such as `https://cdn.example.com`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub remote: Vec<String>,
-    /// Fonts for SVG, as paths among the function's static files. The first is the default.
+    /// Fonts for SVG: paths among the function's static files or, without a leading slash, files of the project, which
+    /// are never served. The first is the default.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fonts: Vec<String>,
+    /// The language of text without a `lang`, such as `zh-CN`. It chooses the forms of letters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub language: Option<String>,
 }
 
 impl Pictures {
@@ -36,6 +43,19 @@ impl Pictures {
     pub const BINDING: &str = "IMAGES";
     /// The longest side of a result, in pixels.
     pub const MAX_SIDE: u32 = 8_192;
+
+    /// The fonts that are files of the project.
+    pub fn private_fonts(&self) -> impl Iterator<Item = &String> {
+        self.fonts.iter().filter(|font| !font.starts_with('/'))
+    }
+
+    /// The path of a font in the archive of the static files.
+    pub fn path_in_archive(font: &str) -> String {
+        match font.starts_with('/') {
+            true => font.to_owned(),
+            false => format!("/{PRIVATE_FILE_MARK}{}", font.replace(['/', '\\'], PRIVATE_FILE_MARK)),
+        }
+    }
 
     /// Reads `true`, `false` or a table.
     ///
@@ -48,7 +68,7 @@ impl Pictures {
     /// What is wrong with the lists, and what is allowed.
     pub(super) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        let Self { widths, qualities, remote, fonts } = self;
+        let Self { widths, qualities, remote, fonts, language } = self;
         if [widths.len(), qualities.len(), remote.len(), fonts.len()].iter().any(|length| *length > MAX_ENTRIES) {
             problems.push(format!("a list has at most {MAX_ENTRIES} entries"));
         }
@@ -63,9 +83,12 @@ impl Pictures {
         }
         for path in fonts.iter().filter(|path| !is_font_path(path)) {
             problems.push(format!(
-                "fonts: {path:?}: expected the path of a static file that ends in .ttf, .otf or .ttc, such as \
-                 \"/fonts/Inter.ttf\""
+                "fonts: {path:?}: expected a path that ends in .ttf, .otf or .ttc: of a static file, such as \
+                 \"/fonts/Inter.ttf\", or of a file of the project, such as \"fonts/Inter.ttf\""
             ));
+        }
+        if let Some(language) = language.as_ref().filter(|language| !is_language_tag(language)) {
+            problems.push(format!("language: {language:?}: expected a tag such as \"ja\" or \"zh-CN\""));
         }
         problems
     }
@@ -73,7 +96,13 @@ impl Pictures {
 
 fn is_font_path(path: &str) -> bool {
     let extension = path.rsplit_once('.').map_or("", |(_, extension)| extension);
-    path.starts_with('/') && path.len() <= 256 && ["ttf", "otf", "ttc"].contains(&&*extension.to_ascii_lowercase())
+    path.len() <= 256 && ["ttf", "otf", "ttc"].contains(&&*extension.to_ascii_lowercase())
+}
+
+fn is_language_tag(text: &str) -> bool {
+    let is_subtag = |part: &str| (1..=8).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let has_language = text.split(['-', '_']).next().is_some_and(|first| matches!(first.len(), 2 | 3));
+    has_language && text.len() <= 35 && text.split(['-', '_']).all(is_subtag)
 }
 
 struct SettingVisitor;
@@ -82,7 +111,7 @@ impl<'de> de::Visitor<'de> for SettingVisitor {
     type Value = Option<Pictures>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("true, false, or a table with widths, qualities, remote or fonts")
+        f.write_str("true, false, or a table with widths, qualities, remote, fonts or language")
     }
 
     fn visit_bool<E: de::Error>(self, is_enabled: bool) -> Result<Self::Value, E> {

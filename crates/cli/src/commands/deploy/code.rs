@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use onrush_js_bundle::BundleOptions;
 use onrush_project::{
     artifact::{self, LocalArtifact},
-    manifest::{AssetFolder, ManifestRoute},
+    manifest::ManifestRoute,
     package::{
         self, PackageFiles,
         adapters::Adapter,
@@ -22,7 +22,7 @@ use onrush_types::{
 use serde::Serialize;
 
 use super::{
-    site::{read_site, upload_site},
+    site::{SiteFolders, read_site, upload_site},
     upload::{find_missing, upload_local, upload_stream},
 };
 use crate::{
@@ -112,7 +112,7 @@ impl FunctionToDeploy {
         context: &CommandContext,
         name: FunctionName,
         source: CodeSource<'_>,
-        assets: Option<AssetFolder>,
+        folders: SiteFolders<'_>,
         settings: FunctionSettings,
         cache: &mut SourceCache,
     ) -> Result<Self, CliError> {
@@ -121,10 +121,7 @@ impl FunctionToDeploy {
             CodeSource::Files { path, .. } => Some(path.clone()),
             CodeSource::Image { name, directory, .. } => Some(directory.join(name)),
         };
-        let site = match assets {
-            Some(folder) => Some(Box::pin(read_site(context, &folder, code.as_deref())).await?),
-            None => None,
-        };
+        let site = Box::pin(read_site(context, folders, settings.pictures.as_ref(), code.as_deref())).await?;
         if let Some(site) = site.as_ref().filter(|site| site.known.len() > 1) {
             check_size_of_parts(context, &name, site.known.values().copied().collect()).await?;
         }

@@ -5,26 +5,46 @@ use std::path::Path;
 use futures::{StreamExt as _, stream};
 use onrush_project::{
     manifest::AssetFolder,
-    package::{assets::PackedSite, framework_site},
+    package::{
+        assets::{ListedSite, PackedSite},
+        framework_site,
+    },
 };
-use onrush_types::ArtifactRef;
+use onrush_types::{ArtifactRef, Pictures};
 
 use super::upload::{find_missing, upload_stream};
 use crate::{client::ApiClient, commands::CommandContext, error::CliError, output, progress::ProgressReporter};
 
-/// `code` is the function's own source.
+/// Where the files of a function's archive are.
+pub(super) struct SiteFolders<'a> {
+    pub(super) assets: Option<AssetFolder>,
+    /// Has the private fonts.
+    pub(super) project: &'a Path,
+}
+
+/// `code` is the function's own source. `None` without static files and private fonts.
 pub(super) async fn read_site(
     context: &CommandContext,
-    folder: &AssetFolder,
+    SiteFolders { assets, project }: SiteFolders<'_>,
+    pictures: Option<&Pictures>,
     code: Option<&Path>,
-) -> Result<PackedSite, CliError> {
-    let site = framework_site::list(folder, code, &output::print_note)?.plan()?;
+) -> Result<Option<PackedSite>, CliError> {
+    let pictures = pictures.filter(|pictures| pictures.private_fonts().next().is_some());
+    let mut site = match (assets, pictures) {
+        (Some(folder), _) => framework_site::list(&folder, code, &output::print_note)?,
+        (None, Some(_)) => ListedSite::empty(project),
+        (None, None) => return Ok(None),
+    };
+    if let Some(pictures) = pictures {
+        site.add_private_fonts(pictures, project)?;
+    }
+    let site = site.plan()?;
     let mut missing = site.list_unchanged();
     if !missing.is_empty() {
         missing = find_missing(&context.connect().await?, &missing).await?;
     }
     let progress = ProgressReporter::new(context.format);
-    Ok(site.pack(&missing, &|line| progress.start_part(line))?)
+    Ok(Some(site.pack(&missing, &|line| progress.start_part(line))?))
 }
 
 /// Uploads the archives that are neither on the cluster nor in `uploaded`. Adds them there, and the site's own.
