@@ -9,6 +9,7 @@ import unittest
 from pathlib import Path
 from typing import Any
 
+from browser_cases import Colours, Originals, Styles
 from component_api import RefusedError, component, psnr, read
 from PIL import ExifTags, Image, ImageCms, ImageOps, ImageStat
 from text_cases import Documents, Emoji, Lines, Scripts
@@ -17,7 +18,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "clients"))
 import image_samples as samples
 from image_samples import photo, save
 
-__all__ = ["Documents", "Emoji", "Lines", "Scripts"]
+__all__ = ["Colours", "Documents", "Emoji", "Lines", "Originals", "Scripts", "Styles"]
 
 DEJAVU = Path("/usr/share/fonts/truetype/dejavu")
 # The first has no Arabic.
@@ -60,10 +61,12 @@ class Case(unittest.TestCase):
 class Files(Case):
     def test_files_are_read_as_pillow_reads_them(self) -> None:
         for name, file in (samples.pictures() | samples.unusual_pictures()).items():
-            if name.endswith(".avif") or name == "cmyk.jpg":
+            if name.endswith(".avif"):
                 continue
             with self.subTest(name):
-                expected = ImageOps.exif_transpose(read(file))
+                # Browsers read the orientation in fewer places.
+                is_turned = not name.startswith(("xmp.", "raw-profile.")) and not name.endswith(".webp")
+                expected = ImageOps.exif_transpose(read(file)) if is_turned else read(file)
                 self.assert_like(component.picture(file, format="png"), expected, 36)
                 info = component.call(file).summary["info"]
                 self.assertEqual((info["width"], info["height"]), expected.size)
@@ -87,12 +90,6 @@ class Files(Case):
                     result = component.file(file, format=kind)
                     self.assert_like(in_srgb(read(result)), in_srgb(read(file)), 38)
                     self.assertLess(len(result), 4_000)
-
-    def test_cmyk_without_a_profile_looks_like_print(self) -> None:
-        # What presses make of these inks; ideal cyan would be (0, 255, 255).
-        for inks, color in {(255, 0, 0, 0): (0, 174, 239), (0, 255, 0, 0): (236, 0, 140), (0,) * 4: (255,) * 3}.items():
-            found = component.picture(save(Image.new("CMYK", (16, 16), inks), "JPEG"), format="png")
-            self.assert_like(found, Image.new("RGB", (16, 16), color), 27)
 
     def test_transparency_is_kept_or_white(self) -> None:
         file = save(Image.new("RGBA", (32, 32), (0, 0, 0, 0)), "PNG")
@@ -337,11 +334,11 @@ class Svg(Case):
         for encoding, mark in [("utf-16-le", "\ufeff"), ("utf-16-be", "\ufeff"), ("iso-8859-1", "")]:
             other = f'{mark}<?xml version="1.0" encoding="{encoding}"?>{file.decode()}'.encode(encoding)
             self.assertEqual(component.file(other, fonts=[SANS]), component.file(file, fonts=[SANS]))
-            self.assertEqual(component.call(other, {"keeps_svg": True}).outputs, [file])
+            self.assertEqual(component.call(other, {"keeps_original": True}).outputs, [file])
 
     def test_a_document_that_is_only_scaled_is_kept_without_its_metadata(self) -> None:
         def kept(file: bytes, *transforms: dict[str, Any]) -> bytes | RefusedError:
-            return component.call(file, {"keeps_svg": True, "transforms": transforms}).outputs[0]
+            return component.call(file, {"keeps_original": True, "transforms": transforms}).outputs[0]
 
         icon = embed(save(Image.new("RGB", (2, 2)), "PNG"), "")
         font = "<style>@font-face { src: url(data:font/woff2;base64,AAAA) }</style>"

@@ -220,7 +220,6 @@ class Documents(Case):
             ("text-shadow: 1px 1px red", 'style="text-shadow: 1px 1px red"'),
             ("font-size: calc", 'style="font-size: calc(1em + 2px)"'),
             ("font-size: 5vw", 'font-size="5vw"'),
-            ("font-family: var", "style=\"font-family: var(--a, 'B')\""),
             ("writing-mode: sideways-lr", 'writing-mode="sideways-lr"'),
             ("text-orientation: upright", 'style="writing-mode: vertical-rl; text-orientation: upright"'),
             ("text-decoration: underline wavy", 'text-decoration="underline wavy"'),

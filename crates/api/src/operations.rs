@@ -228,7 +228,7 @@ fn lost_outcome(error: &tokio::task::JoinError) -> ApiError {
 
 /// Whether this is the picture component, which runs in each namespace without being in the catalog.
 fn is_built_in(function: &FunctionName) -> bool {
-    function.name.as_str() == onrush_pictures::COMPONENT_NAME
+    [onrush_pictures::COMPONENT_NAME, onrush_pictures::TEXT_NAME].contains(&function.name.as_str())
 }
 
 fn no_function(name: &FunctionName) -> ApiError {

@@ -168,7 +168,7 @@ fn build_call_path(
     let picture_parts = PictureDependencies::new(assets, &data.purges);
     let picture_host = picture_parts.build_host(base, context, &worker, cached_worker.clone())?;
     let router = build_router(base, context, &worker, &picture_host);
-    let pictures = picture_parts.build_service(base, router.clone())?;
+    let pictures = picture_parts.build_service(base, context, router.clone())?;
     let parts = build_cache_parts(&data.purges, &worker);
     let cached_router =
         CachingInvoke::new(base.settings.tune.cache.clone(), parts, router.clone(), SharingScope::Gateway);

@@ -26,7 +26,9 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
+    card::Card,
     error::{PictureError, Refusal, internal},
+    fonts::Fonts,
     job::{MAX_RESULT_BYTES, built_in_call},
     options::Output,
 };
@@ -34,10 +36,19 @@ use crate::{
 /// The name under which the component runs in each namespace.
 pub const COMPONENT_NAME: &str = "onrush-pictures";
 
+/// The name under which it sets text.
+pub const TEXT_NAME: &str = "onrush-text";
+
+/// The calls for which an instance keeps its fonts.
+const TEXT_CALLS: u32 = 1_000;
+
 static CODE: &[u8] = include_bytes!("../prebuilt/component.wasm");
 
 /// Lazy, so that a node without pictures never reads the code.
 pub(crate) static DIGEST: LazyLock<Digest> = LazyLock::new(|| Digest(Sha256::digest(CODE).into()));
+
+/// Beside a larger document, copying the fonts costs little, and its memory would stay with the instance.
+const MAX_TEXT_BYTES: usize = 256 << 10;
 
 const MEMORY_BYTES: u64 = 512 << 20;
 
@@ -49,6 +60,13 @@ pub fn component_spec() -> FunctionSpec {
     let mut spec = FunctionSpec::new(RuntimeKind::Wasm, ArtifactRef { digest: *DIGEST, size: CODE.len() as u64 });
     spec.limits.memory = MEMORY_BYTES;
     spec.limits.timeout = TIMEOUT;
+    spec
+}
+
+/// The same for calls that only set text. They never get a photo, so they may share an instance.
+pub fn text_spec() -> FunctionSpec {
+    let mut spec = component_spec();
+    spec.limits.reuse = TEXT_CALLS;
     spec
 }
 
@@ -69,8 +87,8 @@ pub fn write_component(directory: &Path) -> io::Result<PathBuf> {
 pub(crate) struct RenderRequest<'r> {
     pub(crate) namespace: &'r Label,
     /// An original, or its master.
-    pub(crate) source: Bytes,
-    pub(crate) fonts: &'r [Bytes],
+    pub(crate) source: Card,
+    pub(crate) fonts: &'r Fonts,
     pub(crate) outputs: Vec<&'r Output>,
     pub(crate) wants_master: bool,
     /// A running call waits for it, and may hold the last permit of the node.
@@ -123,33 +141,54 @@ enum OutputHead {
 
 impl RenderRequest<'_> {
     pub(crate) async fn send(self, worker: &dyn Invoke) -> Result<Rendered, PictureError> {
-        let function = FunctionName::new(self.namespace.clone(), COMPONENT_NAME.parse().map_err(internal)?);
-        let output_count = self.outputs.len();
-        let may_move = self.may_move;
-        let mut call = built_in_call(function, self.into_request()?, Deadline::after(TIMEOUT));
-        call.target.fallback.other_node = may_move;
-        let (head, body) = worker.invoke(call).await?.response.into_parts();
-        let reply = body.collect(MAX_RESULT_BYTES).await.map_err(InvokeError::from)?;
-        if head.status != StatusCode::OK {
-            return Err(Refusal::read(head.status, &reply)?.into());
-        }
-        let rendered = read_reply(reply).filter(|rendered| rendered.outputs.len() == output_count);
-        Ok(rendered.ok_or_else(|| internal("invalid reply of the component"))?)
-    }
-
-    /// The files are not copied.
-    fn into_request(self) -> Result<Request<Body>, InvokeError> {
-        let fonts: Vec<_> = self.fonts.iter().map(Bytes::len).collect();
+        let typeset = self.set_text(worker).await?;
+        let fonts = if typeset.is_some() { &[][..] } else { &self.fonts.files[..] };
         let head = json!({
-            "source": self.source.len(),
-            "fonts": fonts,
+            "parts": self.source.parts,
+            "typeset": typeset.as_ref().map(Bytes::len),
             "master": self.wants_master,
             "outputs": self.outputs,
         });
+        let files = self.source.parts.iter().map(|part| part.file.clone()).chain(typeset).collect();
+        let reply = self.call(worker, COMPONENT_NAME, head, fonts, files).await?;
+        let rendered = read_reply(reply).filter(|rendered| rendered.outputs.len() == self.outputs.len());
+        Ok(rendered.ok_or_else(|| internal("invalid reply of the component"))?)
+    }
+
+    /// `None` if the call that draws must have the fonts. That one also decides what a refusal means for each output.
+    async fn set_text(&self, worker: &dyn Invoke) -> Result<Option<Bytes>, PictureError> {
+        if self.fonts.files.is_empty()
+            || self.source.document.len() > MAX_TEXT_BYTES
+            || !self.source.has_separate_text()
+        {
+            return Ok(None);
+        }
+        let head = json!({ "fonts_name": Digest(self.fonts.digest).to_string() });
+        let mut outcome = self.call(worker, TEXT_NAME, head.clone(), &[], Vec::new()).await;
+        if matches!(&outcome, Err(PictureError::Refused(refusal)) if refusal.code == "needs_fonts") {
+            outcome = self.call(worker, TEXT_NAME, head, &self.fonts.files, Vec::new()).await;
+        }
+        match outcome {
+            Err(PictureError::Refused(_)) => Ok(None),
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// Sends the source, the fonts and further files, without copying them. Returns the reply.
+    async fn call(
+        &self,
+        worker: &dyn Invoke,
+        name: &str,
+        mut head: serde_json::Value,
+        fonts: &[Bytes],
+        files: Vec<Bytes>,
+    ) -> Result<Bytes, PictureError> {
+        head["source"] = self.source.document.len().into();
+        head["fonts"] = fonts.iter().map(Bytes::len).collect();
+        head["language"] = self.fonts.language.clone().into();
         let head = head.to_string();
-        let mut pieces =
-            vec![Bytes::from([&(head.len() as u32).to_be_bytes()[..], head.as_bytes()].concat()), self.source];
-        pieces.extend_from_slice(self.fonts);
+        let head = Bytes::from([&(head.len() as u32).to_be_bytes()[..], head.as_bytes()].concat());
+        let pieces = [&[head, self.source.document.clone()], fonts, &files].concat();
 
         let mut request = Request::builder().method(Method::POST).uri("http://pictures.onrush.internal/");
         request = request.header(CONTENT_LENGTH, pieces.iter().map(Bytes::len).sum::<usize>());
@@ -158,7 +197,17 @@ impl RenderRequest<'_> {
             request = request.header(CALLER, COMPONENT_NAME).header(DEPTH, MAX_DEPTH);
         }
         let frames: Vec<Result<_, BodyError>> = pieces.into_iter().map(|piece| Ok(Frame::data(piece))).collect();
-        request.body(Body::stream(StreamBody::new(futures::stream::iter(frames)))).map_err(internal)
+        let request = request.body(Body::stream(StreamBody::new(futures::stream::iter(frames)))).map_err(internal)?;
+
+        let function = FunctionName::new(self.namespace.clone(), name.parse().map_err(internal)?);
+        let mut call = built_in_call(function, request, Deadline::after(TIMEOUT));
+        call.target.fallback.other_node = self.may_move;
+        let (head, body) = worker.invoke(call).await?.response.into_parts();
+        let reply = body.collect(MAX_RESULT_BYTES).await.map_err(InvokeError::from)?;
+        if head.status != StatusCode::OK {
+            return Err(Refusal::read(head.status, &reply)?.into());
+        }
+        Ok(reply)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The fonts of a function, which are among its static files.
+//! The fonts of a function, which are in the archive of its static files.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use moka::sync::Cache;
 use onrush_invoke::{Body, InvokeError};
-use onrush_types::{ArtifactRef, Code, FunctionName, FunctionSpec};
+use onrush_types::{ArtifactRef, Code, FunctionSpec, Pictures};
 use serde::{Deserialize, Serialize};
 
 use crate::{error::internal, field_hash::hash_fields};
 
-/// For all fonts of a function. Each card copies them into its instance.
+/// For all fonts of a function.
 const MAX_FONT_BYTES: usize = 32 << 20;
 
 /// The first bytes of TTF, OTF and TTC files.
@@ -21,12 +21,7 @@ const SIGNATURES: [&[u8]; 4] = [b"\0\x01\0\0", b"true", b"OTTO", b"ttcf"];
 #[async_trait]
 pub trait FontFiles: Send + Sync {
     /// The content of a file of the archive; `None` if it has none at this path, which is not percent-encoded.
-    async fn open(
-        &self,
-        function: &FunctionName,
-        archive: ArtifactRef,
-        path: &str,
-    ) -> Result<Option<Body>, InvokeError>;
+    async fn open(&self, archive: ArtifactRef, path: &str) -> Result<Option<Body>, InvokeError>;
 }
 
 /// Where the fonts of a version are.
@@ -34,21 +29,25 @@ pub trait FontFiles: Send + Sync {
 pub(crate) struct FontList {
     archive: ArtifactRef,
     paths: Vec<String>,
+    #[serde(default)]
+    language: Option<String>,
 }
 
 impl FontList {
     /// `None` for a version without fonts.
     pub(crate) fn of(spec: &FunctionSpec) -> Option<Self> {
-        let paths = spec.pictures.as_ref().map(|pictures| &pictures.fonts).filter(|paths| !paths.is_empty())?;
-        Some(Self { archive: spec.assets?, paths: paths.clone() })
+        let pictures = spec.pictures.as_ref().filter(|pictures| !pictures.fonts.is_empty())?;
+        let language = pictures.language.as_ref().map(|language| language.replace('_', "-"));
+        Some(Self { archive: spec.assets?, paths: pictures.fonts.clone(), language })
     }
 }
 
 #[derive(Default)]
 pub(crate) struct Fonts {
-    /// Of their content, so that cards outlast a change of other files.
+    /// Of their content and the language, so that cards outlast a change of other files.
     pub(crate) digest: [u8; 32],
     pub(crate) files: Vec<Bytes>,
+    pub(crate) language: Option<String>,
 }
 
 /// The fonts that were used recently.
@@ -69,18 +68,14 @@ impl FontLibrary {
     }
 
     /// Checks the fonts of a version for its deploy.
-    pub(crate) async fn check(&self, function: &FunctionName, spec: &FunctionSpec) -> Result<(), InvokeError> {
+    pub(crate) async fn check(&self, spec: &FunctionSpec) -> Result<(), InvokeError> {
         if spec.assets.is_none() && spec.pictures.as_ref().is_some_and(|pictures| !pictures.fonts.is_empty()) {
             return Err(invalid("these are paths among the function's static files: set `assets`"));
         }
-        self.load(function, FontList::of(spec).as_ref()).await.map(drop)
+        self.load(FontList::of(spec).as_ref()).await.map(drop)
     }
 
-    pub(crate) async fn load(
-        &self,
-        function: &FunctionName,
-        list: Option<&FontList>,
-    ) -> Result<Arc<Fonts>, InvokeError> {
+    pub(crate) async fn load(&self, list: Option<&FontList>) -> Result<Arc<Fonts>, InvokeError> {
         let Some(list) = list else { return Ok(Arc::default()) };
         if let Some(fonts) = self.loaded.get(list) {
             return Ok(fonts);
@@ -89,27 +84,23 @@ impl FontLibrary {
         let mut files = Vec::new();
         let mut free_bytes = MAX_FONT_BYTES;
         for path in &list.paths {
-            let file = self.read(function, list.archive, path, free_bytes).await?;
+            let file = self.read(list.archive, path, free_bytes).await?;
             free_bytes -= file.len();
             files.push(file);
         }
+        let language = list.language.clone();
         let hash = move || {
-            let digest = hash_fields(&files.iter().map(Bytes::as_ref).collect::<Vec<_>>()).into();
-            Arc::new(Fonts { digest, files })
+            let fields = files.iter().map(Bytes::as_ref).chain(language.as_deref().map(str::as_bytes));
+            let digest = hash_fields(&fields.collect::<Vec<_>>()).into();
+            Arc::new(Fonts { digest, files, language })
         };
         let fonts = tokio::task::spawn_blocking(hash).await.map_err(internal)?;
         self.loaded.insert(list.clone(), Arc::clone(&fonts));
         Ok(fonts)
     }
 
-    async fn read(
-        &self,
-        function: &FunctionName,
-        archive: ArtifactRef,
-        path: &str,
-        max_bytes: usize,
-    ) -> Result<Bytes, InvokeError> {
-        let body = self.files.open(function, archive, path).await?;
+    async fn read(&self, archive: ArtifactRef, path: &str, max_bytes: usize) -> Result<Bytes, InvokeError> {
+        let body = self.files.open(archive, &Pictures::path_in_archive(path)).await?;
         let body = body.ok_or_else(|| invalid(&format!("{path} is not among the function's static files")))?;
         let file = body.collect(max_bytes).await.map_err(|error| match error.code {
             Code::TooLarge => invalid(&format!("at most {} MiB in all; use subsets", MAX_FONT_BYTES >> 20)),

@@ -25,6 +25,8 @@ pub fn check_url(input: &[u8]) {
 }
 
 fn check_options(text: &str) {
+    Options::parse_url(text).ok();
+    crate::card::Template::read(text.to_owned().into()).ok();
     let Ok(Options { output, .. }) = Options::parse(text) else { return };
     let sent = serde_json::to_vec(&output).ok();
     let received: Option<Output> = sent.and_then(|json| serde_json::from_slice(&json).ok());

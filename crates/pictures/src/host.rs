@@ -118,7 +118,7 @@ impl PictureHost {
             Some(reader.read(&function.namespace, body, announced_length(&head.headers)).await?)
         };
 
-        let fonts = fonts.load(&function, job.fonts.as_ref()).await?;
+        let fonts = fonts.load(job.fonts.as_ref()).await?;
         let digest = hash_fields(&[&component::DIGEST.0, &job.source.digest, &fonts.digest]).into();
         let source = SourceKey { function, digest };
         let variant = Variant::of(job.output.as_ref());

@@ -21,9 +21,9 @@ pub(crate) struct Output {
     pub(crate) quality: Option<u32>,
     /// `Some(false)` asks for the first frame of an animation.
     pub(crate) anim: Option<bool>,
-    /// An SVG stays one if nothing but its size is asked for. Otherwise, and on an older node, it gets `format`.
+    /// If nothing but a size is asked for, an SVG, an AVIF file or an animation may stay as it is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) keeps_svg: bool,
+    pub(crate) keeps_original: bool,
 }
 
 impl Output {
@@ -36,12 +36,12 @@ impl Output {
             format: Some(Format::Auto),
             quality: Some(EMBEDDED_QUALITY),
             anim: Some(false),
-            keeps_svg: is_svg,
+            keeps_original: is_svg,
         }
     }
 
-    /// Whether it leaves the choice between an SVG and its pixels to the client.
-    pub(crate) fn allows_svg(&self) -> bool {
+    /// Whether it leaves the choice between the original and a conversion to the node.
+    pub(crate) fn allows_original(&self) -> bool {
         matches!(self.format, None | Some(Format::Auto)) && self.anim.is_none()
     }
 }
@@ -64,7 +64,13 @@ pub(crate) struct Transform {
     height: Option<u32>,
     /// `None` is `scale-down`.
     fit: Option<Fit>,
+    /// The size of a `crop` was rounded, so its box may exceed the source where the one that was asked for does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    keeps_shape: bool,
     gravity: Option<Gravity>,
+    /// The gravity is the share of what a crop loses that lies before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_remainder_gravity: bool,
     rotate: Option<u32>,
     flip: Option<String>,
     trim: Option<Trim>,
@@ -78,6 +84,7 @@ enum Fit {
     Contain,
     Cover,
     Crop,
+    Outside,
     Pad,
     Squeeze,
 }
@@ -90,12 +97,15 @@ struct Gravity {
 }
 
 /// Pixels that are cut off.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Trim {
     top: u32,
     right: u32,
     bottom: u32,
     left: u32,
+    /// What remains at most.
+    width: Option<u32>,
+    height: Option<u32>,
 }
 
 #[cfg(test)]

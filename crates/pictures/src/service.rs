@@ -1,6 +1,7 @@
 //! Answers requests for pictures on the node where they arrive: from its memory, or with a job for the source's owner.
 
 mod caching; // what the headers of a source say about caching
+mod cards; // decides which pictures of a card are made beforehand
 mod open_source; // fetches the source of a URL as its client would
 mod response; // a variant as a response
 mod url_request; // the steps of /cdn-cgi/image/
@@ -12,23 +13,27 @@ use http::{
     Method, Request, Response,
     header::{CONTENT_TYPE, ETAG},
 };
-use moka::sync::Cache;
+use moka::{policy::EvictionPolicy, sync::Cache};
 use onrush_cache::{CacheSubject, PurgeMark, Purges};
+use onrush_catalog::Catalog;
 use onrush_egress::HttpClient;
 use onrush_invoke::{Body, Deadline, Invoke, InvokeError, announced_length};
 use onrush_system::Flights;
 use onrush_types::{Code, FunctionName, FunctionSpec};
+use tokio::sync::watch;
 
 use self::open_source::{KnownSource, OpenSource};
 pub use self::url_request::{Site, UrlRequest};
 use crate::{
+    card::{TEMPLATE_TYPE, Template},
     component,
     error::{PictureError, Refusal, internal},
     field_hash::hash_fields,
     fonts::{FontLibrary, FontList},
     job::{Job, JobOutcome, Picture, read_outcome},
     metrics::RequestMetrics,
-    options::{Options, Output},
+    options::{Options, Output, SVG_TYPE},
+    qr_code,
     source::{SourceId, SourceReader},
 };
 
@@ -53,6 +58,8 @@ pub struct ServiceDependencies {
     pub reader: Arc<SourceReader>,
     /// Tells what must be forgotten.
     pub purges: Arc<Purges>,
+    /// Has the cluster's version.
+    pub catalog: watch::Receiver<Arc<Catalog>>,
 }
 
 type RequestFlights<V> = Flights<[u8; blake3::OUT_LEN], Option<Result<V, PictureError>>>;
@@ -66,6 +73,8 @@ pub struct PictureService {
     /// By their source's content, so that none is found without it.
     results: Cache<blake3::Hash, (Picture, PurgeMark)>,
     jobs: RequestFlights<Picture>,
+    /// The digests of the pictures that cards have embedded, or URLs have asked for.
+    embedded: Cache<[u8; 32], ()>,
     metrics: RequestMetrics,
 }
 
@@ -79,6 +88,20 @@ struct FunctionJob<'j> {
     content: Option<Bytes>,
 }
 
+/// The code that has sent a request.
+struct Caller<'c> {
+    function: &'c FunctionName,
+    spec: &'c FunctionSpec,
+    mark: PurgeMark,
+}
+
+impl Caller<'_> {
+    fn new_job(&self, source: SourceId, output: Option<Output>, content: Option<Bytes>) -> FunctionJob<'_> {
+        let job = Job { is_nested: true, ..new_job(self.spec, source, output, CacheSubject::new(&self.function.name)) };
+        FunctionJob { function: self.function, job, mark: self.mark.clone(), content }
+    }
+}
+
 impl PictureService {
     /// Its metrics go to the recorder that is installed now.
     pub fn new(deps: ServiceDependencies) -> Arc<Self> {
@@ -89,20 +112,29 @@ impl PictureService {
             .time_to_live(Duration::from_secs(600))
             .build();
         let sources = Cache::builder().max_capacity(10_000).time_to_idle(Duration::from_secs(3_600)).build();
+        let embedded = Cache::builder().max_capacity(10_000).eviction_policy(EvictionPolicy::lru()).build();
         let metrics = RequestMetrics::new();
-        Arc::new(Self { deps, sources, reads: Flights::default(), results, jobs: Flights::default(), metrics })
+        Arc::new(Self {
+            deps,
+            sources,
+            reads: Flights::default(),
+            results,
+            jobs: Flights::default(),
+            embedded,
+            metrics,
+        })
     }
 
     /// Checks a version for its deploy.
     ///
     /// # Errors
     /// `bad_request` if a font is missing or unusable.
-    pub async fn check(&self, function: &FunctionName, spec: &FunctionSpec) -> Result<(), InvokeError> {
-        self.deps.fonts.check(function, spec).await
+    pub async fn check(&self, spec: &FunctionSpec) -> Result<(), InvokeError> {
+        self.deps.fonts.check(spec).await
     }
 
-    /// Answers `POST pictures/OPTIONS` or `POST pictures/info` of a function, whose body is the source. `path` is what
-    /// follows `pictures/`.
+    /// Answers `POST pictures/OPTIONS` or `POST pictures/info` of a function, whose body is the source, and
+    /// `POST pictures/qr`, whose body is a text. `path` is what follows `pictures/`.
     ///
     /// # Errors
     /// The cluster has failed. Refusals of the source or the options are responses.
@@ -132,6 +164,9 @@ impl PictureService {
         if head.method != Method::POST {
             return Err(Refusal::of_code(Code::BadRequest, "expected POST, with the picture as the body").into());
         }
+        if path == "qr" {
+            return answer_with_qr_code(body).await;
+        }
         let stated = if matches!(path, "info" | EMBEDDED) { None } else { Some(Options::parse(path)?.output) };
 
         let mark = self.deps.purges.mark(&function.namespace);
@@ -139,13 +174,27 @@ impl PictureService {
         let size = content.len();
         let source = SourceId::of(&content).await?;
         let output = if path == EMBEDDED { Some(Output::embedded(source.is_svg)) } else { stated };
-        let job = new_job(spec, source, output, CacheSubject::new(&function.name));
-        let job = FunctionJob { function, job: Job { is_nested: true, ..job }, mark, content: Some(content.clone()) };
-        let picture = self.find(job, std::future::ready(Ok(content))).await?;
+        let caller = Caller { function, spec, mark };
+        let picture = if head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == TEMPLATE_TYPE) {
+            let card = Box::pin(self.write_card(&caller, Template::read(content)?));
+            self.find(caller.new_job(SourceId { is_svg: true, is_avif: false, ..source }, output, None), card).await?
+        } else {
+            self.find_for_code(&caller, source, output, content).await?
+        };
 
         let content = if path == "info" { describe(&picture, size)? } else { picture.content };
         let response = Response::builder().header(CONTENT_TYPE, picture.media_type);
         Ok(response.header(ETAG, format!("\"{}\"", picture.tag)).body(Body::whole(content)).map_err(internal)?)
+    }
+
+    async fn find_for_code(
+        &self,
+        caller: &Caller<'_>,
+        source: SourceId,
+        output: Option<Output>,
+        content: Bytes,
+    ) -> Result<Picture, PictureError> {
+        self.find(caller.new_job(source, output, Some(content.clone())), std::future::ready(Ok(content))).await
     }
 
     /// The result of a job. `read_source` runs only if the owner needs the source, and the job lacks it.
@@ -163,6 +212,9 @@ impl PictureService {
 
         // Only a failure to read the source is this request's own.
         let work = async {
+            if !job.is_nested {
+                self.embedded.insert(job.source.digest, ());
+            }
             let eager = content.clone().filter(|content| content.len() <= MAX_EAGER_BYTES);
             let mut outcome = self.send(function, &job, eager.unwrap_or_default()).await;
             if matches!(outcome, Ok(JobOutcome::NeedsSource)) {
@@ -196,6 +248,12 @@ impl PictureService {
             outcome => outcome,
         }
     }
+}
+
+async fn answer_with_qr_code(body: Body) -> Result<Response<Body>, PictureError> {
+    let text = body.collect(qr_code::MAX_TEXT_BYTES).await.map_err(|_| qr_code::invalid_length())?;
+    let code = tokio::task::spawn_blocking(move || qr_code::draw_qr_code(&text)).await.map_err(internal)??;
+    Ok(Response::builder().header(CONTENT_TYPE, SVG_TYPE).body(Body::whole(Bytes::from(code))).map_err(internal)?)
 }
 
 fn new_job(spec: &FunctionSpec, source: SourceId, output: Option<Output>, subject: CacheSubject) -> Job {

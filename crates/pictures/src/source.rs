@@ -37,19 +37,27 @@ pub(crate) struct SourceId {
     pub(crate) digest: [u8; 32],
     /// Its results also depend on the function's fonts.
     pub(crate) is_svg: bool,
+    /// It can only be served as it is.
+    #[serde(default)]
+    pub(crate) is_avif: bool,
+}
+
+pub(crate) fn is_svg(content: &[u8]) -> bool {
+    let is_utf16 = matches!(content, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]);
+    is_utf16 || content.trim_prefix("\u{feff}".as_bytes()).trim_ascii_start().starts_with(b"<")
 }
 
 impl SourceId {
     pub(crate) async fn of(content: &Bytes) -> Result<Self, InvokeError> {
-        let is_utf16 = matches!(content[..], [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..]);
-        let is_svg = is_utf16 || content.trim_prefix("\u{feff}".as_bytes()).trim_ascii_start().starts_with(b"<");
+        // The component reads no other file of this family either.
+        let is_avif = content.get(4..8) == Some(b"ftyp");
         let hash = if content.len() <= MAX_INLINE_HASH_BYTES {
             blake3::hash(content)
         } else {
             let content = content.clone();
             tokio::task::spawn_blocking(move || blake3::hash(&content)).await.map_err(internal)?
         };
-        Ok(Self { digest: hash.into(), is_svg })
+        Ok(Self { digest: hash.into(), is_svg: is_svg(content), is_avif })
     }
 }
 

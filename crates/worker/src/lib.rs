@@ -45,6 +45,6 @@ mod upload; // keeps a request's body readable until its call ends
 pub use self::{
     config::{Config, LogConfig},
     logs::LogDirectory,
-    version_cache::PictureComponent,
+    version_cache::{BuiltInFunction, PictureComponent},
     worker::{RunError, StepSink, Worker, WorkerDependencies},
 };

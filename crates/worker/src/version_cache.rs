@@ -18,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-pub use self::built_in::PictureComponent;
+pub use self::built_in::{BuiltInFunction, PictureComponent};
 pub(crate) use self::cached_version::CachedVersion;
 use self::{eviction::EvictedVersions, upcoming::UpcomingVersion};
 use crate::{config::Config, logs::LogRing, metrics::WorkerMetrics, secrets::SecretSource};

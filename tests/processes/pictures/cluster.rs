@@ -48,16 +48,18 @@ async fn check_crowd(site: &Site) {
         send(request).await.success();
     });
     stream::iter(visitors).buffer_unordered(60).count().await;
-    assert_eq!(site.decodes("original").await - decodes, 1);
+    // For the first width, for the master, and within the card.
+    let after_crowd = site.decodes("original").await;
+    assert!((1..=3).contains(&(after_crowd - decodes)), "{after_crowd} after {decodes}");
     assert_eq!(site.decodes("svg").await, 1);
-    // The widths, the card and its photo.
-    assert_eq!(site.results().await - results, 7);
+    // The widths, the card, and its photo unless that was still new.
+    assert!((6..=7).contains(&(site.results().await - results)));
 
     assert_eq!(send(site.variant(1, "w=400,f=png/photos/poster")).await.png_size(), (400, 300));
-    assert_eq!(site.decodes("original").await - decodes, 1, "a later width is made from the master");
+    assert_eq!(site.decodes("original").await, after_crowd, "a later width is made from the master");
     let large = send(site.variant(2, "w=3000,h=10,fit=cover,f=png/photos/poster")).await;
     assert_eq!(large.png_size(), (3_000, 10));
-    assert_eq!(site.decodes("original").await - decodes, 2, "this one needs more pixels than the master has");
+    assert_eq!(site.decodes("original").await, after_crowd + 1, "this one needs more pixels than the master has");
 }
 
 async fn check_deploy_and_restart(site: &mut Site) {
@@ -84,6 +86,8 @@ async fn check_damaged_files(site: &mut Site) {
     let after = site.get("w=320,f=auto/photos/poster").await.success().body;
     assert_eq!((site.decodes("original").await, site.results().await), (1, 1));
     assert!(after.len().abs_diff(before.len()) < before.len() / 10);
+    // The second use, which makes the master again.
+    site.get("w=321,f=auto/photos/poster").await.success();
 }
 
 /// The photo is deleted while the node with its files is down.

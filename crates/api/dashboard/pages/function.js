@@ -22,7 +22,7 @@ const PICTURES = "onrush-pictures";
 export function functionPage({ argument, signal }) {
   const name = fullName(parseName(argument));
   const short = shortName(name);
-  if (name.startsWith(`${PICTURES}.`))
+  if ([PICTURES, "onrush-text"].includes(parseName(name).name))
     return [heading(short), hint("It makes the pictures of this namespace's functions."), usageCard(name)];
   const describe = () => Promise.all([get(pathOf(name), signal), readApp(name, signal)]);
   const remove = async () => {

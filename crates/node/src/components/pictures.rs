@@ -4,19 +4,17 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
-use http::{Request, StatusCode};
-use onrush_assets::{Assets, FileRequest, Requester};
+use onrush_assets::Assets;
 use onrush_cache::Purges;
 use onrush_egress::{HostConnector, Transport, public_tls};
 use onrush_invoke::{Body, Invoke, InvokeError};
 use onrush_pictures::{
     COMPONENT_NAME, FontFiles, FontLibrary, HostDependencies, PictureHost, PictureService, ResultStore,
-    ServiceDependencies, SourceReader, component_spec, write_component,
+    ServiceDependencies, SourceReader, TEXT_NAME, component_spec, text_spec, write_component,
 };
 use onrush_system::DiskReserve;
 use onrush_types::{ArtifactRef, FunctionName, Label};
-use onrush_worker::{PictureComponent, Worker};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use onrush_worker::{BuiltInFunction, PictureComponent, Worker};
 
 use crate::{components::load_source, context::NodeContext, data_paths::data_paths, node_base::NodeBase};
 
@@ -47,7 +45,9 @@ impl PictureDependencies {
         self.purges.add_store(store.clone());
         let directory = parking_lot::Mutex::new(directory);
         let open = Arc::new(move || write_component(&directory.lock()));
-        worker.use_picture_component(PictureComponent { name: COMPONENT_NAME.parse()?, spec: component_spec, open });
+        let drawing = BuiltInFunction { name: COMPONENT_NAME.parse()?, spec: component_spec };
+        let text = BuiltInFunction { name: TEXT_NAME.parse()?, spec: text_spec };
+        worker.use_picture_component(PictureComponent { drawing, text, open });
 
         let (counting, name) = (Arc::clone(worker), COMPONENT_NAME.parse::<Label>()?);
         let count_shed =
@@ -66,13 +66,25 @@ impl PictureDependencies {
     }
 
     /// Remote sources are limited to the addresses that functions may reach.
-    pub(crate) fn build_service(self, base: &NodeBase, router: Arc<dyn Invoke>) -> anyhow::Result<Arc<PictureService>> {
+    pub(crate) fn build_service(
+        self,
+        base: &NodeBase,
+        context: &NodeContext,
+        router: Arc<dyn Invoke>,
+    ) -> anyhow::Result<Arc<PictureService>> {
         let egress = &base.settings.tune.wasm.egress;
         let tls = public_tls(egress.authorities.as_deref()).map_err(anyhow::Error::msg);
         let transport = Transport::Restricted(HostConnector::new(egress.address_rules()));
         let http = transport.into_client(tls.context("[tune.wasm.egress] authorities")?);
         let Self { fonts, reader, purges } = self;
-        Ok(PictureService::new(ServiceDependencies { router, http, fonts, reader, purges }))
+        Ok(PictureService::new(ServiceDependencies {
+            router,
+            http,
+            fonts,
+            reader,
+            purges,
+            catalog: context.catalog.clone(),
+        }))
     }
 }
 
@@ -80,18 +92,7 @@ struct StaticFonts(Arc<Assets>);
 
 #[async_trait]
 impl FontFiles for StaticFonts {
-    async fn open(
-        &self,
-        function: &FunctionName,
-        archive: ArtifactRef,
-        path: &str,
-    ) -> Result<Option<Body>, InvokeError> {
-        const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.');
-        let (parts, ()) = Request::new(()).into_parts();
-        let path = &utf8_percent_encode(path, ENCODED).to_string();
-        let request =
-            FileRequest { function, archive, requester: Requester::Function, parts: &parts, path, prefix: None };
-        let response = self.0.respond(request).await?;
-        Ok(response.filter(|response| response.status() == StatusCode::OK).map(http::Response::into_body))
+    async fn open(&self, archive: ArtifactRef, path: &str) -> Result<Option<Body>, InvokeError> {
+        self.0.open_file(archive, path).await
     }
 }

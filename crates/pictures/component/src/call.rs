@@ -61,9 +61,12 @@ impl Answer {
 }
 
 pub fn answer(body: &mut Body) -> Result<Answer> {
-    let request: Request = body.read_json()?;
-    let source = Source::read(body, &request)?;
-    let (header, size) = (source.header().copied(), source.size());
+    let mut request: Request = body.read_json()?;
+    if let Some(name) = &request.fonts_name {
+        return Ok(Answer { head: svg::set_text(body, &request, name)?, files: Vec::new(), master: None });
+    }
+    let source = Source::read(body, &mut request)?;
+    let (header, size, format) = (source.header().copied(), source.size(), source.media_type());
     let outputs = request.outputs.unwrap_or_default();
     if outputs.len() > MAX_OUTPUTS {
         return Err(Error::invalid_option(format!("too many outputs: expected at most {MAX_OUTPUTS}")));
@@ -75,14 +78,14 @@ pub fn answer(body: &mut Body) -> Result<Answer> {
     let plans: Vec<_> = outputs.into_iter().map(plan).collect();
 
     let needs_pixels = plans.iter().flatten().any(|plan| plan.motion != Motion::Copied);
-    let decoded = needs_pixels && !matches!(source, Source::Master(_));
+    let decoded = needs_pixels && !matches!(source, Source::Master(_) | Source::Avif { .. });
     let (results, master) = match source {
         Source::Svg(svg) => (make_all(plans, |plan| plan.render_svg(&svg)), None),
+        Source::Avif { file, avif } => (make_all(plans, |plan| plan.render_avif(&file, &avif)), None),
         Source::Master(decoded) => (make_all(plans, |plan| plan.render(&decoded)), None),
         Source::File { file, header } => make_from_file(file, header, plans, request.master == Some(true))?,
     };
 
-    let format = header.map_or(svg::MEDIA_TYPE, |header| header.format.media_type());
     let summary = Summary {
         info: Info { format, width: size.0, height: size.1, frames: header.map_or(1, |header| header.frames) },
         decoded,

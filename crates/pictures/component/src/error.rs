@@ -20,6 +20,10 @@ impl Error {
         Self::new(409, "needs_source", "the master has too few pixels for this output: send the original")
     }
 
+    pub fn needs_fonts() -> Self {
+        Self::new(409, "needs_fonts", "this instance does not have these fonts: send them")
+    }
+
     pub fn too_large(message: impl ToString) -> Self {
         Self::new(413, "too_large", message)
     }
@@ -36,6 +40,10 @@ impl Error {
 
     pub fn foreign_object() -> Self {
         Self::new(415, "unsupported_format", "the SVG has a <foreignObject>, whose HTML is not drawn: use <text>")
+    }
+
+    pub fn unsupported_css(what: &str) -> Self {
+        Self::new(415, "unsupported_format", format!("the SVG has \"{what:.120}\", which is not drawn"))
     }
 
     pub fn unsupported_text(what: &str) -> Self {

@@ -44,9 +44,10 @@ impl Step {
         let Fitted { scaled, visible, canvas } = fit(transform, [turned.0, turned.1].map(f64::from), is_drawing);
 
         let gravity = transform.gravity.unwrap_or_default();
+        let is_of_remainder = transform.has_remainder_gravity == Some(true);
         let crop = Window {
-            across: crop(visible[0] / scaled[0], gravity.x, turned.0),
-            down: crop(visible[1] / scaled[1], gravity.y, turned.1),
+            across: crop(visible[0] / scaled[0], gravity.x, is_of_remainder, turned.0),
+            down: crop(visible[1] / scaled[1], gravity.y, is_of_remainder, turned.1),
         };
         let crop = window_before(crop, turn);
         let within = |inner: [f64; 2], [start, end]: [f64; 2]| inner.map(|share| start + share * (end - start));
@@ -91,12 +92,13 @@ fn max_factor([width, height]: [f64; 2]) -> f64 {
 
 pub fn parse_color(text: Option<&str>) -> Result<Option<[u8; 4]>> {
     let Some(text) = text else { return Ok(None) };
-    match text.parse::<svgtypes::Color>() {
-        Ok(color) => Ok(Some([color.red, color.green, color.blue, color.alpha])),
-        Err(_) => {
-            Err(Error::invalid_option(format!("invalid background {text:?}: expected a CSS colour such as #fff")))
-        }
-    }
+    let invalid = || Error::invalid_option(format!("invalid background {text:?}: expected a CSS colour such as #fff"));
+    to_srgb(text).map(Some).ok_or_else(invalid)
+}
+
+/// Any colour of CSS that depends on nothing else.
+pub fn to_srgb(text: &str) -> Option<[u8; 4]> {
+    Some(color::parse_color(text.trim()).ok()?.to_alpha_color::<color::Srgb>().to_rgba8().to_u8_array())
 }
 
 /// Widths and heights, before they are limited and rounded.
@@ -124,7 +126,10 @@ fn fit(transform: &Transform, picture: [f64; 2], is_drawing: bool) -> Fitted {
         Fit::ScaleDown | Fit::Contain => whole(scale_by(across.min(down))),
         Fit::Pad => Fitted { canvas: frame, ..whole(scale_by(across.min(down))) },
         Fit::Squeeze => whole(frame),
+        Fit::Outside => whole(scale_by(across.max(down))),
         Fit::Cover | Fit::Crop => {
+            let shrinks = mode == Fit::Crop && transform.keeps_shape == Some(true) && !is_drawing;
+            let frame = frame.map(|side| if shrinks { side / across.max(down).max(1.0) } else { side });
             let scaled = scale_by(across.max(down));
             let visible = [scaled[0].min(frame[0]), scaled[1].min(frame[1])];
             Fitted { scaled, visible, canvas: visible }
@@ -133,23 +138,25 @@ fn fit(transform: &Transform, picture: [f64; 2], is_drawing: bool) -> Fitted {
 }
 
 /// The part of a side that remains. It begins at a whole pixel, so that a mere crop does not blur.
-fn crop(share: f64, gravity: Option<f64>, pixels: u32) -> [f64; 2] {
+fn crop(share: f64, gravity: Option<f64>, is_of_remainder: bool, pixels: u32) -> [f64; 2] {
     let pixels = f64::from(pixels);
     if (1.0 - share) * pixels < 0.01 {
         return [0.0, 1.0];
     }
     let share = share.max(1.0 / pixels);
-    let start = (gravity.unwrap_or(0.5) - share / 2.0).clamp(0.0, 1.0 - share);
+    let gravity = gravity.unwrap_or(0.5);
+    let start = if is_of_remainder { gravity * (1.0 - share) } else { gravity - share / 2.0 }.clamp(0.0, 1.0 - share);
     let start = (start * pixels + 1e-6).floor() / pixels;
     [start, (start + share).min(1.0)]
 }
 
 fn apply_trim(trim: Trim, (width, height): Size) -> Result<(Window, Size)> {
-    let cut = |before: Option<u32>, after: Option<u32>, side: u32| {
-        let (start, end) = (before.unwrap_or(0), side.checked_sub(after.unwrap_or(0))?);
+    let cut = |before: Option<u32>, after: Option<u32>, most: Option<u32>, side: u32| {
+        let start = before.unwrap_or(0);
+        let end = side.checked_sub(after.unwrap_or(0))?.min(start.saturating_add(most.unwrap_or(side)));
         (start < end).then(|| ([start, end].map(|edge| f64::from(edge) / f64::from(side)), end - start))
     };
-    match (cut(trim.left, trim.right, width), cut(trim.top, trim.bottom, height)) {
+    match (cut(trim.left, trim.right, trim.width, width), cut(trim.top, trim.bottom, trim.height, height)) {
         (Some((across, width)), Some((down, height))) => Ok((Window { across, down }, (width, height))),
         _ => Err(Error::invalid_option(format!("trim leaves nothing of {width} x {height} pixels"))),
     }

@@ -93,6 +93,7 @@ fn read_parts(body: &mut Body) -> Option<Decoded> {
         frames: 1,
         is_lossy: description.is_lossy,
         is_reducible: false,
+        has_screen_inks: true,
     };
     let profile = Profile::from_icc(Some(body.read(description.profile_length).ok()?));
     let pixels = match description.layers[..] {

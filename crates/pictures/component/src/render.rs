@@ -2,7 +2,8 @@
 
 use image::{Rgba, RgbaImage, imageops::fast_blur, metadata::Orientation};
 use onrush_picture_files::{
-    Format, Header, LOSSLESS, Pixels, Profile, Size, Window, animation, count_pixels, encode, put_on,
+    Avif, Error as FileError, Format, Header, LOSSLESS, Pixels, Profile, Size, Window, animation, count_pixels, encode,
+    put_on,
 };
 
 use crate::{
@@ -23,6 +24,9 @@ const MAX_PROFILE_BYTES: usize = 4 << 10;
 /// Of all frames together, before and after, if each frame must be decoded.
 const MAX_CONVERTED_PIXELS: u64 = 50_000_000;
 
+/// An encoder holds several frames.
+const MAX_FRAME_PIXELS: u64 = 9_000_000;
+
 const WHITE: [u8; 4] = [u8::MAX; 4];
 
 /// An output with valid options.
@@ -34,7 +38,8 @@ pub struct Plan {
     quality: u8,
     background: Option<[u8; 4]>,
     pub motion: Motion,
-    keeps_svg: bool,
+    /// The source may stand for the result.
+    keeps_original: bool,
 }
 
 /// What becomes of the frames of a source.
@@ -100,13 +105,18 @@ impl Plan {
             _ => Motion::Still,
         };
         let only_scales = background.is_none() && steps.iter().all(|it| it.only_scales && it.background.is_none());
+        // With `auto`, the client has not asked for WebP.
+        let is_shown = header.is_none_or(|header| {
+            header.orientation == Orientation::NoTransforms
+                && (header.format != Format::WebP || output.format != Some(OutputFormat::Auto))
+        });
         Ok(Self {
             steps,
             format,
             quality,
             background,
             motion,
-            keeps_svg: only_scales && output.keeps_svg == Some(true),
+            keeps_original: only_scales && is_shown && output.keeps_original == Some(true),
         })
     }
 
@@ -116,7 +126,7 @@ impl Plan {
     }
 
     pub fn render_svg(&self, svg: &Svg) -> Result<File> {
-        if self.keeps_svg
+        if self.keeps_original
             && let Some(bytes) = svg.original()?
         {
             return Ok(File { bytes, media_type: svg::MEDIA_TYPE, size: svg.size() });
@@ -125,15 +135,21 @@ impl Plan {
         self.finish(Pixels::Rgba(svg.draw(window, size)?), &Profile::default())
     }
 
+    pub fn render_avif(&self, file: &[u8], avif: &Avif) -> Result<File> {
+        match (self.keeps_original, avif.has_metadata) {
+            (true, false) => Ok(File { bytes: file.to_vec(), media_type: Avif::MEDIA_TYPE, size: avif.size }),
+            (true, true) => Err(FileError::Unsupported("AVIF with metadata".to_owned()).into()),
+            (false, _) => Err(FileError::Unsupported("AVIF".to_owned()).into()),
+        }
+    }
+
     pub fn render(&self, decoded: &Decoded) -> Result<File> {
         if decoded.max_scale.is_some_and(|max_scale| self.scale(decoded.header.size()) > max_scale) {
             return Err(Error::needs_source());
         }
         let Step { window, size, .. } = self.steps[0];
         if decoded.profile.icc().is_some_and(|icc| icc.len() > MAX_PROFILE_BYTES) {
-            let mut pixels = decoded.to_rgba(window, size)?;
-            decoded.profile.convert(&mut pixels, &Profile::default())?;
-            return self.finish(Pixels::Rgba(pixels), &Profile::default());
+            return self.encode(Pixels::Rgba(self.render_pixels(decoded)?), &Profile::default());
         }
         let pixels = match self.can_use_planes() {
             true => decoded.resize(window, size)?,
@@ -142,30 +158,46 @@ impl Plan {
         self.finish(pixels, &decoded.profile)
     }
 
+    /// The result in sRGB, before it is encoded.
+    pub fn render_pixels(&self, decoded: &Decoded) -> Result<RgbaImage> {
+        let Step { window, size, .. } = self.steps[0];
+        let mut pixels = decoded.to_rgba(window, size)?;
+        decoded.profile.convert(&mut pixels, &Profile::default())?;
+        match self.transform(Pixels::Rgba(pixels), &Profile::default())? {
+            Pixels::Rgba(pixels) => Ok(pixels),
+            planes @ Pixels::Planes(_) => Ok(planes.to_rgba(Window::WHOLE, planes.size())?),
+        }
+    }
+
     pub fn render_animation(&self, file: &[u8], header: Header) -> Result<File> {
-        let Motion::Converted(format) = self.motion else {
-            return Ok(File {
-                bytes: animation::copy(file, &header)?,
-                media_type: header.format.media_type(),
-                size: header.size(),
-            });
+        let copy = || -> Result<File> {
+            let bytes = animation::copy(file, &header)?;
+            Ok(File { bytes, media_type: header.format.media_type(), size: header.size() })
         };
+        let Motion::Converted(format) = self.motion else { return copy() };
+        match self.convert_animation(file, header, format) {
+            Err(error) if self.keeps_original && error.code == "too_large" => copy(),
+            Ok(converted) if self.keeps_original => {
+                Ok(copy().ok().filter(|copy| copy.bytes.len() < converted.bytes.len()).unwrap_or(converted))
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn convert_animation(&self, file: &[u8], header: Header, format: Format) -> Result<File> {
         let sizes = self.steps.iter().map(|step| step.canvas);
         let largest = sizes.map(count_pixels).fold(count_pixels(header.size()), u64::max);
-        if header.frames as u64 * largest > MAX_CONVERTED_PIXELS {
-            let limit = format!("{} megapixels in all frames together", MAX_CONVERTED_PIXELS / 1_000_000);
+        if header.frames as u64 * largest > MAX_CONVERTED_PIXELS || largest > MAX_FRAME_PIXELS {
+            let [all, each] = [MAX_CONVERTED_PIXELS, MAX_FRAME_PIXELS].map(|pixels| pixels / 1_000_000);
+            let limit = format!("{all} megapixels in all frames together, or {each} in one");
             let advice = "link to it as it is, or take its first frame with anim=false";
             return Err(Error::too_large(format!("the animation has more than {limit}: {advice}")));
         }
 
-        let first = &self.steps[0];
-        let size = self.steps.last().unwrap_or(first).canvas;
+        let size = self.steps[self.steps.len() - 1].canvas;
         let change = |frame: RgbaImage| -> Result<RgbaImage> {
-            let frame = Decoded { header, pixels: Pixels::Rgba(frame), profile: Profile::default(), max_scale: None };
-            Ok(match self.transform(frame.resize(first.window, first.size)?, &frame.profile)? {
-                Pixels::Rgba(pixels) => pixels,
-                planes @ Pixels::Planes(_) => planes.to_rgba(Window::WHOLE, size)?,
-            })
+            let profile = Profile::default();
+            self.render_pixels(&Decoded { header, pixels: Pixels::Rgba(frame), profile, max_scale: None })
         };
         let bytes = animation::convert((file, &header), (format, self.quality), size, change)?;
         Ok(File { bytes, media_type: format.media_type(), size })
@@ -181,7 +213,10 @@ impl Plan {
 
     /// `pixels` have the size of the first step.
     fn finish(&self, pixels: Pixels, profile: &Profile) -> Result<File> {
-        let pixels = self.transform(pixels, profile)?;
+        self.encode(self.transform(pixels, profile)?, profile)
+    }
+
+    fn encode(&self, pixels: Pixels, profile: &Profile) -> Result<File> {
         let format = self.format.unwrap_or_else(|| if pixels.is_opaque() { Format::Jpeg } else { Format::Png });
         Ok(File {
             size: pixels.size(),
@@ -227,7 +262,7 @@ fn decorate(pixels: &mut RgbaImage, step: &Step, profile: &Profile) -> Result<()
     }
     // A smaller radius changes nothing.
     if step.blur >= 1.0 {
-        *pixels = fast_blur(pixels, step.blur / 2.0);
+        blur(pixels, step.blur / 2.0);
     }
     if step.pads() {
         let (width, height) = step.canvas;
@@ -236,6 +271,23 @@ fn decorate(pixels: &mut RgbaImage, step: &Step, profile: &Profile) -> Result<()
         *pixels = canvas;
     }
     Ok(())
+}
+
+/// Weights colours by their opacity, so that those of transparent pixels do not show.
+fn blur(pixels: &mut RgbaImage, deviation: f32) {
+    for [colors @ .., alpha] in pixels.as_chunks_mut::<4>().0.iter_mut().filter(|pixel| pixel[3] < u8::MAX) {
+        *colors = colors.map(|color| ((u16::from(color) * u16::from(*alpha) + 127) / 255) as u8);
+    }
+    *pixels = fast_blur(pixels, deviation);
+    divide_by_alpha(pixels);
+}
+
+/// Undoes the weighting of colours by their opacity.
+pub fn divide_by_alpha(pixels: &mut RgbaImage) {
+    for [colors @ .., alpha] in pixels.as_chunks_mut::<4>().0.iter_mut().filter(|it| (1..u8::MAX).contains(&it[3])) {
+        let alpha = u32::from(*alpha);
+        *colors = colors.map(|color| ((u32::from(color) * 255 + alpha / 2) / alpha).min(255) as u8);
+    }
 }
 
 /// Copies a picture that lies within the canvas.

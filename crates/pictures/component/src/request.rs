@@ -12,10 +12,27 @@ pub struct Request {
     pub source: usize,
     /// The lengths of the following files. The first is the default font of an SVG.
     pub fonts: Option<Vec<usize>>,
+    /// That of text without a `lang`.
+    pub language: Option<String>,
+    /// The files after the fonts. The SVG shows the first one as `part:0`.
+    pub parts: Option<Vec<Part>>,
+    /// The length of the last file: the reply to a call that has set the text of this SVG. It replaces the fonts.
+    pub typeset: Option<usize>,
+    /// Asks only to set the text of the SVG. The instance keeps the fonts under this name, for calls without any.
+    pub fonts_name: Option<String>,
     /// Whether the reply should have a master.
     pub master: Option<bool>,
     /// Each is an [`Output`]. An invalid one does not fail the others.
     pub outputs: Option<Vec<serde_json::Value>>,
+}
+
+/// A picture that an SVG embeds.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Part {
+    pub length: usize,
+    /// Its transforms, unless the file is embedded as it is.
+    pub output: Option<Output>,
 }
 
 /// One file to make.
@@ -30,8 +47,9 @@ pub struct Output {
     pub background: Option<String>,
     /// `false` takes the first frame of an animation.
     pub anim: Option<bool>,
-    /// An SVG stays one if the options only scale it, and if its metadata can be removed.
-    pub keeps_svg: Option<bool>,
+    /// If the options only scale the source, the result may be that file without its metadata: an SVG, an AVIF file,
+    /// or an animation that is too long or would grow.
+    pub keeps_original: Option<bool>,
 }
 
 /// Applied in the order of its fields.
@@ -45,7 +63,11 @@ pub struct Transform {
     pub width: Option<NonZeroU32>,
     pub height: Option<NonZeroU32>,
     pub fit: Option<Fit>,
+    /// With [`Fit::Crop`], a box that exceeds the picture shrinks as a whole.
+    pub keeps_shape: Option<bool>,
     pub gravity: Option<Gravity>,
+    /// The gravity is the share of what a crop loses that lies before it.
+    pub has_remainder_gravity: Option<bool>,
     /// A radius in pixels.
     pub blur: Option<f32>,
     /// A CSS colour for padding, and beneath transparent pixels.
@@ -74,6 +96,8 @@ pub enum Fit {
     Contain,
     /// Fills the box, and loses what is outside.
     Cover,
+    /// Like `Cover`, but nothing is lost.
+    Outside,
     /// Like `Cover`, but never enlarged.
     Crop,
     /// Like `Contain`, and the background fills the rest of the box.
@@ -98,6 +122,9 @@ pub struct Trim {
     pub right: Option<u32>,
     pub bottom: Option<u32>,
     pub left: Option<u32>,
+    /// What remains at most, from the left and the top.
+    pub width: Option<u32>,
+    pub height: Option<u32>,
 }
 
 /// The point that a crop keeps as central as it can, from 0 to 1.

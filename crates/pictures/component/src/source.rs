@@ -1,7 +1,7 @@
 //! The picture of a call, and its limits.
 
 use onrush_picture_files::{
-    self as files, Header, MAX_FRAMES, Pixels, Profile, Size, Window, check_size, count_pixels,
+    self as files, Avif, Header, MAX_FRAMES, Pixels, Profile, Size, Window, check_size, count_pixels,
     orientation::{self, turn_size, window_before},
 };
 
@@ -34,6 +34,7 @@ pub enum Source {
     File { file: Vec<u8>, header: Header },
     Master(Decoded),
     Svg(Box<Svg>),
+    Avif { file: Vec<u8>, avif: Avif },
 }
 
 /// The pixels of a file, perhaps reduced, and not yet turned.
@@ -46,7 +47,7 @@ pub struct Decoded {
 }
 
 impl Source {
-    pub fn read(body: &mut Body, request: &Request) -> Result<Self> {
+    pub fn read(body: &mut Body, request: &mut Request) -> Result<Self> {
         if request.source > MAX_FILE_BYTES {
             let (found, limit) = (request.source >> 20, MAX_FILE_BYTES >> 20);
             return Err(Error::too_large(format!("the file has {found} MiB: expected less than {limit} MiB")));
@@ -58,17 +59,19 @@ impl Source {
         }
         let file = body.append(start, rest)?;
         if svg::recognize(&file) {
-            let fonts = request.fonts.iter().flatten().map(|length| body.read(*length)).collect::<Result<_>>()?;
-            return Svg::new(file, fonts).map(Box::new).map(Self::Svg);
+            return Svg::read(file, body, request).map(Box::new).map(Self::Svg);
+        }
+        if let Some(avif) = Avif::read(&file) {
+            return Ok(Self::Avif { file, avif });
         }
         Ok(Self::File { header: read_header(&file)?, file })
     }
 
-    /// That of the original. An SVG has none.
+    /// That of the original. SVG and AVIF have none.
     pub fn header(&self) -> Option<&Header> {
         match self {
             Self::File { header, .. } | Self::Master(Decoded { header, .. }) => Some(header),
-            Self::Svg(_) => None,
+            Self::Svg(_) | Self::Avif { .. } => None,
         }
     }
 
@@ -77,13 +80,22 @@ impl Source {
         match self {
             Self::File { header, .. } | Self::Master(Decoded { header, .. }) => header.size(),
             Self::Svg(svg) => svg.size(),
+            Self::Avif { avif, .. } => avif.size,
+        }
+    }
+
+    pub fn media_type(&self) -> &'static str {
+        match self {
+            Self::File { header, .. } | Self::Master(Decoded { header, .. }) => header.format.media_type(),
+            Self::Svg(_) => svg::MEDIA_TYPE,
+            Self::Avif { .. } => Avif::MEDIA_TYPE,
         }
     }
 }
 
 /// Refuses what exceeds a limit.
 pub fn read_header(file: &[u8]) -> Result<Header> {
-    let header = Header::read(file)?;
+    let header = Header::read_as_browsers(file)?;
     let max_pixels = match header.format {
         files::Format::Jpeg if header.is_reducible => MAX_REDUCIBLE_PIXELS,
         files::Format::Jpeg => MAX_JPEG_PIXELS,

@@ -1,9 +1,11 @@
 //! Renders SVG with the fonts of the call and the photos that it embeds. Nothing else is loaded.
 mod encoding;
 mod original; // the document without its metadata, for browsers
+mod parts; // the pictures that come beside a document
 mod photos;
 mod references; // finds those that lead outside
 mod text;
+mod text_call; // sets text with the fonts that an instance keeps
 
 use std::sync::OnceLock;
 
@@ -17,12 +19,18 @@ use resvg::{
     },
 };
 
-pub use self::encoding::recognize;
+pub use self::{encoding::recognize, text_call::set_text};
 use self::{
+    parts::Parts,
     photos::Photos,
     text::{DEFAULT_FONT_SIZE, Typesetter},
 };
-use crate::error::{Error, Result};
+use crate::{
+    error::{Error, Result},
+    http::Body,
+    render::divide_by_alpha,
+    request::Request,
+};
 
 pub const MEDIA_TYPE: &str = "image/svg+xml";
 
@@ -44,24 +52,37 @@ const MAX_NESTING: usize = 4;
 pub struct Svg {
     text: String,
     size: usvg::Size,
-    typesetter: Typesetter,
+    resources: Resources,
     /// Or why it cannot be drawn. Browsers may still show it.
     photos: Result<Photos>,
 }
 
+/// What comes with a document.
+struct Resources {
+    typesetter: Typesetter,
+    parts: Parts,
+}
+
 impl Svg {
-    pub fn new(file: Vec<u8>, fonts: Vec<Vec<u8>>) -> Result<Self> {
+    /// Also reads the files that follow it.
+    pub fn read(file: Vec<u8>, body: &mut Body, request: &mut Request) -> Result<Self> {
         let text = encoding::decode(file)?;
         let document = parse_xml(&text, MAX_NODES)?;
         if !document.root_element().has_tag_name("svg") {
             return Err(FileError::NotAPicture.into());
         }
-        let typesetter = Typesetter::new(fonts)?;
-        let (photos, size) = match Photos::find(&document, &typesetter) {
+        let typesetter = Typesetter::new(text_call::read_fonts(body, request)?);
+        let mut photos = Photos::default();
+        let parts = Parts::read(body, request.parts.take().unwrap_or_default(), &mut photos)?;
+        if request.typeset.is_some() {
+            typesetter.insert(&document, text_call::read_typeset(body)?);
+        }
+        let resources = Resources { typesetter, parts };
+        let (photos, size) = match photos.find(&document, &resources) {
             Ok((photos, size)) => (Ok(photos), size),
             Err(error) => (Err(error), convert(&document, |_| None, |_| None)?.size()),
         };
-        Ok(Self { text, size, typesetter, photos })
+        Ok(Self { text, size, resources, photos })
     }
 
     pub fn size(&self) -> Size {
@@ -82,12 +103,12 @@ impl Svg {
         let photos = self.photos.as_ref().map_err(Error::clone)?;
         let mut canvas = RgbaImage::new(size.0, size.1);
         let photos = photos.prepare(&mut canvas, to_canvas)?;
-        let tree = build_tree(&parse_xml(&self.text, MAX_NODES)?, &self.typesetter, &|file| Ok(photos.get(file)), 0)?;
+        let tree = build_tree(&parse_xml(&self.text, MAX_NODES)?, &self.resources, &|file| Ok(photos.get(file)), 0)?;
 
         let mut pixmap = PixmapMut::from_bytes(&mut canvas, size.0, size.1).expect("a result has a valid size");
         resvg::render(&tree, to_canvas, &mut pixmap);
         if !is_opaque(&canvas) {
-            canvas.as_chunks_mut().0.iter_mut().for_each(divide_by_alpha);
+            divide_by_alpha(&mut canvas);
         }
         Ok(canvas)
     }
@@ -111,22 +132,22 @@ type FindPhoto<'f> = dyn Fn(&[u8]) -> Result<Option<ImageKind>> + Sync + 'f;
 /// Checks a document, sets its text, and does the same for those that it embeds. `nesting` counts those around it.
 fn build_tree(
     document: &Document<'_>,
-    typesetter: &Typesetter,
+    resources: &Resources,
     find_photo: &FindPhoto<'_>,
     nesting: usize,
 ) -> Result<Tree> {
     if nesting > MAX_NESTING {
         return Err(Error::too_large(format!("the SVG embeds others on more than {MAX_NESTING} levels")));
     }
-    references::check(document)?;
-    let typeset = typesetter.set(document)?;
+    references::check(document, &resources.parts)?;
+    let typeset = resources.typesetter.set(document)?;
 
     // The renderer would go on without a picture that fails.
     let failure = OnceLock::new();
     let load = |file: &[u8]| {
         let read_nested = || {
             let text = encoding::decode(file.to_vec())?;
-            build_tree(&parse_xml(&text, MAX_NODES)?, typesetter, find_photo, nesting + 1).map(ImageKind::SVG).map(Some)
+            build_tree(&parse_xml(&text, MAX_NODES)?, resources, find_photo, nesting + 1).map(ImageKind::SVG).map(Some)
         };
         if failure.get().is_some() {
             return None;
@@ -134,13 +155,8 @@ fn build_tree(
         let loaded = if recognize(file) { read_nested() } else { find_photo(file) };
         loaded.map_err(|error| failure.set(error)).ok()?
     };
-    let tree = match &typeset {
-        Some(typeset) => {
-            let document = parse_xml(&typeset.document, MAX_EXPANDED_NODES)?;
-            convert(&document, load, |href| load(typeset.bitmaps.get(href)?))?
-        }
-        None => convert(document, load, |_| None)?,
-    };
+    let find_file = |href: &str| resources.parts.get(href).or_else(|| typeset.bitmaps.get(href));
+    let tree = convert(&parse_xml(&typeset.document, MAX_EXPANDED_NODES)?, load, |href| load(find_file(href)?))?;
     failure.into_inner().map_or(Ok(tree), Err)
 }
 
@@ -165,11 +181,4 @@ fn convert(
 
 fn too_complex() -> Error {
     Error::too_large(format!("the SVG is too complex: expected at most {MAX_NODES} nodes, on {MAX_DEPTH} levels"))
-}
-
-fn divide_by_alpha([colors @ .., alpha]: &mut [u8; 4]) {
-    if (1..u8::MAX).contains(alpha) {
-        let alpha = u32::from(*alpha);
-        *colors = colors.map(|color| ((u32::from(color) * 255 + alpha / 2) / alpha) as u8);
-    }
 }

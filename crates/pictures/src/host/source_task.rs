@@ -1,7 +1,7 @@
 //! Makes the missing results of one source, one call of the component at a time.
 //!
-//! Each call makes all results that are wanted by then. The first also makes a master, which the later ones read
-//! instead of the original. The original is transferred only if it is needed, and by one request.
+//! Each call makes all results that are wanted by then. From a source's second result on, it also makes a master, which
+//! the later calls read instead of the original. The original is transferred only if it is needed, and by one request.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -21,6 +21,7 @@ use tokio::{
 
 use super::{HostState, render_queue::MAX_WAIT};
 use crate::{
+    card::Card,
     component::{RenderRequest, Rendered, RenderedOutput},
     error::{PictureError, Refusal},
     fonts::Fonts,
@@ -142,10 +143,19 @@ impl SourceTask {
                 self.render(master.content, Input::Master, batch).await;
             }
             (master, Some(original)) => {
-                self.render(original, Input::Original { wants_master: master.is_none() }, batch).await;
+                let wants_master = master.is_none() && self.is_used_again(&batch).await;
+                self.render(original, Input::Original { wants_master }, batch).await;
             }
             (_, None) => self.ask_for_original().await,
         }
+    }
+
+    /// Whether the source has more than one result with these. Its description does not count.
+    async fn is_used_again(&self, batch: &Batch) -> bool {
+        let store = &self.host.deps.store;
+        let descriptions = usize::from(store.get(&self.source.file(Variant::of(None))).await.is_some());
+        let wanted = batch.iter().filter(|(_, job)| job.output.is_some()).count();
+        store.count(&self.source).await + wanted > descriptions + 1
     }
 
     /// Answers the requests that need no call, and chooses the variants of the next one.
@@ -162,7 +172,8 @@ impl SourceTask {
             let is_batched = |variant| batch.iter().any(|(batched, _)| *batched == variant);
             let variants = stored + batch.len();
             let mut known = self.find_known(waiter.variant).await;
-            if known.is_none() && !is_batched(waiter.variant) && variants >= EXACT_VARIANTS {
+            // Only strangers choose the options of URLs.
+            if known.is_none() && !is_batched(waiter.variant) && variants >= EXACT_VARIANTS && !waiter.job.is_nested {
                 waiter.job.output = waiter.job.output.as_ref().map(|output| output.coarsen());
                 waiter.variant = Variant::of(waiter.job.output.as_ref());
                 let is_plain = waiter.job.output.as_ref().is_none_or(|output| output.is_plain());
@@ -207,21 +218,27 @@ impl SourceTask {
         let namespace = &self.source.function.namespace;
         let mark = self.host.deps.purges.mark(namespace);
         let outputs: Vec<_> = batch.iter().filter_map(|(_, job)| job.output.as_ref()).collect();
+        let is_svg = batch.iter().any(|(_, job)| job.source.is_svg);
+        let source = if is_svg { Card::read(source) } else { Card { document: source, parts: Vec::new() } };
+        let inline_photos = source.parts.iter().filter(|part| part.output.is_some()).count();
         let request = RenderRequest {
             namespace,
             source,
-            fonts: &self.fonts.files,
+            fonts: &self.fonts,
             wants_master: input == Input::Original { wants_master: true } && !outputs.is_empty(),
             outputs,
             is_nested: batch.iter().any(|(_, job)| job.is_nested),
             may_move: self.waiters.iter().any(|waiter| waiter.may_move),
         };
-        // A card takes two calls: one for its photo, and one for the SVG.
+        // A card may take two calls: one for a photo that others show too, and one for the SVG.
         let max_wait = if request.is_nested { MAX_WAIT / 2 } else { MAX_WAIT };
         let sent = self.host.queues.run(namespace, max_wait, request.send(&*self.host.deps.worker)).await;
         let sent = sent.inspect_err(|_| (self.host.deps.count_shed)(namespace));
         match sent.unwrap_or_else(|refusal| Err(refusal.into())) {
-            Ok(rendered) => self.finish(rendered, input, batch, &mark).await,
+            Ok(rendered) => {
+                (0..inline_photos).for_each(|_| count_decode(namespace, "original"));
+                self.finish(rendered, input, batch, &mark).await;
+            }
             Err(PictureError::Failed(error)) if error.code == Code::Behind => self.hand_over(error, &batch),
             Err(error) => self.fail(error, &batch),
         }

@@ -12,9 +12,6 @@ const DEFAULT_QUALITY: u32 = 80;
 /// The sides of coarse variants.
 const STEPS: [u32; 14] = [32, 64, 128, 256, 384, 512, 640, 828, 1_080, 1_280, 1_600, 2_048, 2_560, 3_840];
 
-/// The shapes of coarse variants, as width and height.
-const SHAPES: [(u32, u32); 10] = [(3, 1), (40, 21), (16, 9), (3, 2), (4, 3), (1, 1), (3, 4), (2, 3), (9, 16), (1, 3)];
-
 impl Output {
     /// Applies `widths` and `qualities`.
     pub(crate) fn restrict(&mut self, allowed: &Pictures) {
@@ -22,7 +19,7 @@ impl Output {
             if let Some(width) = transform.width
                 && let Some(listed) = round_up(width, &allowed.widths)
             {
-                transform.scale(f64::from(listed) / f64::from(width));
+                transform.round_width(width, listed);
             }
         }
         let wanted = self.quality.unwrap_or(DEFAULT_QUALITY);
@@ -30,7 +27,7 @@ impl Output {
         self.quality = nearest.or(self.quality);
     }
 
-    /// The same with one of few sizes, and the default quality.
+    /// The same with one of few widths, and the default quality.
     pub(crate) fn coarsen(&self) -> Self {
         Self { transforms: self.transforms.iter().map(Transform::coarsen).collect(), quality: None, ..self.clone() }
     }
@@ -65,17 +62,23 @@ impl Transform {
         }
     }
 
+    /// The height follows, so that the result keeps its shape.
+    fn round_width(&mut self, width: u32, rounded: u32) {
+        self.scale(f64::from(rounded) / f64::from(width));
+        self.keeps_shape |= self.fit == Some(Fit::Crop) && rounded > width;
+    }
+
     fn coarsen(&self) -> Self {
         let step = |side: Option<u32>| round_up(side?, &STEPS);
         let mut coarse = Self { width: step(self.width), height: step(self.height), ..self.clone() };
-        match self.width.zip(self.height) {
-            Some((width, height)) if self.fit.is_some() => {
-                let (across, down) = nearest_shape(width, height);
-                coarse.height = coarse.width.map(|width| width * down / across);
+        match (self.width.zip(coarse.width), self.height) {
+            (Some((width, step)), Some(_)) if self.fit.is_some() => {
+                coarse = self.clone();
+                coarse.round_width(width, step);
                 coarse.limit_size();
             }
-            Some(_) => {}
-            None => coarse.fit = None,
+            (Some(_), Some(_)) => {}
+            _ => coarse.fit = None,
         }
         coarse
     }
@@ -85,11 +88,4 @@ impl Transform {
 fn round_up(side: u32, steps: &[u32]) -> Option<u32> {
     let steps = steps.iter().copied();
     steps.clone().filter(|step| *step >= side).min().or_else(|| steps.max())
-}
-
-fn nearest_shape(width: u32, height: u32) -> (u32, u32) {
-    let distance = |(across, down): &(u32, u32)| {
-        (f64::from(width) * f64::from(*down) / f64::from(height) / f64::from(*across)).ln().abs()
-    };
-    SHAPES.into_iter().min_by(|a, b| distance(a).total_cmp(&distance(b))).unwrap_or((1, 1))
 }

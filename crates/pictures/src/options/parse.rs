@@ -20,11 +20,25 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Reads lists that are separated by slashes.
+    /// Reads the binding's lists, which are separated by slashes. An encoded comma is part of a value.
     pub(crate) fn parse(text: &str) -> Result<Self, Refusal> {
+        Self::read_lists(text.split('/').map(|list| list.split(',').map(decode).collect()))
+    }
+
+    /// Reads the list of a URL. In a `srcset`, its commas are often encoded, so only parentheses protect one.
+    pub(crate) fn parse_url(list: &str) -> Result<Self, Refusal> {
+        let mut is_enclosed = false;
+        let separates = |sign: char| {
+            is_enclosed = sign == '(' || (is_enclosed && sign != ')');
+            sign == ',' && !is_enclosed
+        };
+        Self::read_lists([decode(list).split(separates).map(str::to_owned).collect()])
+    }
+
+    fn read_lists(lists: impl IntoIterator<Item = Vec<String>>) -> Result<Self, Refusal> {
         let mut options = Self::default();
-        for list in text.split('/') {
-            options.read_list(list)?;
+        for list in lists {
+            options.read_list(&list)?;
             if options.output.transforms.len() > MAX_TRANSFORMS {
                 return Err(Refusal::invalid_option(format!("a picture has at most {MAX_TRANSFORMS} transforms")));
             }
@@ -32,16 +46,15 @@ impl Options {
         Ok(options)
     }
 
-    fn read_list(&mut self, list: &str) -> Result<(), Refusal> {
+    fn read_list(&mut self, list: &[String]) -> Result<(), Refusal> {
         let mut transform = Transform::default();
         let mut density = 1.0;
-        for pair in list.split(',').filter(|pair| !pair.is_empty()) {
+        for pair in list.iter().filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let value = percent_decode_str(value).decode_utf8_lossy();
             let read = match name {
                 _ if value.len() > MAX_VALUE_BYTES => Err("a shorter value"),
-                "dpr" => number(&value, 0.1, 10.0).map(|dpr| density = dpr).ok_or("a number from 0.1 to 10"),
-                _ => match self.read_output(name, &value).or_else(|| transform.read(name, &value)) {
+                "dpr" => number(value, 0.1, 10.0).map(|dpr| density = dpr).ok_or("a number from 0.1 to 10"),
+                _ => match self.read_output(name, value).or_else(|| transform.read(name, value)) {
                     Some(read) => read,
                     None => {
                         return Err(Refusal::invalid_option(format!("unknown option {name:.64}: expected {KNOWN}")));
@@ -54,6 +67,7 @@ impl Options {
         }
 
         transform.scale(density);
+        transform.trim = transform.trim.map(|trim| trim.scale(density));
         transform.limit_size();
         if transform != Transform::default() {
             self.output.transforms.push(transform);
@@ -76,8 +90,11 @@ impl Options {
             }
             ("onerror", _) => Err("redirect"),
             // These are hints, and the result is right without them.
-            ("metadata", "none") | ("sharpen" | "compression" | "slow-connection-quality" | "scq", _) => Ok(()),
-            ("metadata", _) => Err("none, because results never have metadata"),
+            ("metadata", "none" | "copyright" | "keep")
+            | ("sharpen" | "compression" | "slow-connection-quality" | "scq", _) => Ok(()),
+            ("metadata", _) => Err("none, copyright or keep"),
+            // It applies only to `gravity=face`.
+            ("zoom" | "face-zoom", _) => Ok(()),
             _ => return None,
         })
     }
@@ -91,9 +108,17 @@ impl Transform {
             "height" | "h" => side(value).map(|height| self.height = height),
             "fit" => fit(value).map(|fit| self.fit = fit),
             "gravity" | "g" => gravity(value).map(|gravity| self.gravity = gravity),
+            "gravity.mode" => {
+                self.has_remainder_gravity = value == "remainder";
+                matches!(value, "remainder" | "box-center").then_some(()).ok_or("remainder or box-center")
+            }
             "rotate" => rotation(value).map(|degrees| self.rotate = degrees),
             "flip" => flip(value).map(|flip| self.flip = Some(flip)),
             "trim" => trim(value).map(|trim| self.trim = Some(trim)),
+            "trim.top" | "trim.right" | "trim.bottom" | "trim.left" | "trim.width" | "trim.height" => {
+                let pixels = number(value, 0.0, f64::MAX).ok_or("a number of pixels");
+                pixels.map(|pixels| self.trim.get_or_insert_default().set(name, pixels.round() as u32))
+            }
             "blur" => {
                 let radius = number(value, 0.0, 250.0).ok_or("a number from 0 to 250");
                 radius.map(|radius| self.blur = Some(radius.ceil() as u32).filter(|radius| *radius > 0))
@@ -105,6 +130,29 @@ impl Transform {
             _ => return None,
         })
     }
+}
+
+impl Trim {
+    fn set(&mut self, name: &str, pixels: u32) {
+        match name {
+            "trim.top" => self.top = pixels,
+            "trim.right" => self.right = pixels,
+            "trim.bottom" => self.bottom = pixels,
+            "trim.left" => self.left = pixels,
+            "trim.width" => self.width = Some(pixels),
+            _ => self.height = Some(pixels),
+        }
+    }
+
+    fn scale(self, factor: f64) -> Self {
+        let scale = |pixels: u32| (f64::from(pixels) * factor).round() as u32;
+        let [top, right, bottom, left] = [self.top, self.right, self.bottom, self.left].map(scale);
+        Self { top, right, bottom, left, width: self.width.map(scale), height: self.height.map(scale) }
+    }
+}
+
+fn decode(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// Whether a client names a type. `*/*` does not count, since clients that cannot show it send that too.
@@ -134,7 +182,8 @@ fn fit(value: &str) -> Result<Option<Fit>, &'static str> {
     Ok(match value {
         "scale-down" => None,
         "contain" | "inside" => Some(Fit::Contain),
-        "cover" | "outside" => Some(Fit::Cover),
+        "cover" => Some(Fit::Cover),
+        "outside" => Some(Fit::Outside),
         "crop" | "none" => Some(Fit::Crop),
         "pad" => Some(Fit::Pad),
         "squeeze" | "fill" => Some(Fit::Squeeze),
@@ -145,7 +194,8 @@ fn fit(value: &str) -> Result<Option<Fit>, &'static str> {
 fn gravity(value: &str) -> Result<Option<Gravity>, &'static str> {
     let coordinate = |text| number(text, 0.0, 1.0).map(|share| (share * 1_000.0).round() / 1_000.0);
     let (x, y) = match value {
-        "auto" | "face" | "entropy" | "center" | "centre" => return Ok(None),
+        "auto" | "center" | "centre" => return Ok(None),
+        "face" | "entropy" => return Err("a side or a point, because the content of a picture is not analysed"),
         "left" => (0.0, 0.5),
         "right" => (1.0, 0.5),
         "top" => (0.5, 0.0),
@@ -172,7 +222,7 @@ fn flip(value: &str) -> Result<String, &'static str> {
 
 fn trim(value: &str) -> Result<Trim, &'static str> {
     match value.split(';').map(str::parse).collect::<Result<Vec<u32>, _>>().as_deref() {
-        Ok(&[top, right, bottom, left]) => Ok(Trim { top, right, bottom, left }),
+        Ok(&[top, right, bottom, left]) => Ok(Trim { top, right, bottom, left, ..Trim::default() }),
         _ => Err("pixels as TOP;RIGHT;BOTTOM;LEFT"),
     }
 }

@@ -32,6 +32,15 @@ fn the_options_of_loaders_mean_the_same_as_their_long_forms() {
 }
 
 #[test]
+fn a_url_may_encode_its_commas_but_a_value_of_code_stays_one_value() {
+    let of_url = |text| Options::parse_url(text).unwrap().output;
+    assert_eq!(of_url("w=5%2Cmetadata=copyright%2czoom=1%2Cq%3D9"), output("w=5,q=9"));
+    assert_eq!(of_url("background=rgb(1,2%2C3),w=5"), output("background=rgb(1%2C2%2C3),w=5"));
+    assert_eq!(of_url("trim.left=4,dpr=2,trim.top=1"), output("trim=2;0;0;8"));
+    assert_eq!(output("background=red%2Cw=5").transforms[0].width, None);
+}
+
+#[test]
 fn an_invalid_option_is_named() {
     for (text, expected) in [
         ("width=0", "invalid width \"0\": expected a number of pixels from 1"),
@@ -41,7 +50,7 @@ fn an_invalid_option_is_named() {
         ("dpr=0", "invalid dpr"),
         ("fit=stretch", "expected scale-down"),
         ("format=tiff", "expected auto"),
-        ("metadata=keep", "never have metadata"),
+        ("gravity=face", "is not analysed"),
         ("trim=1;2", "TOP;RIGHT"),
         ("gamma=2", "unknown option gamma"),
         ("photos", "unknown option photos"),
@@ -77,6 +86,7 @@ fn ten_thousand_widths_are_few_coarse_variants() {
     let card = output("w=1200,h=630,fit=cover").coarsen();
     assert_eq!(card, output("w=1280,h=672,fit=cover"));
     assert!(!card.is_plain());
+    assert_eq!(output("w=728,h=90,fit=cover").coarsen(), output("w=828,h=102,fit=cover"));
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl PictureService {
 
     async fn serve_variant(&self, request: UrlRequest<'_>) -> Result<Response<Body>, PictureError> {
         let url = PictureUrl::find(&request.parts.uri).ok_or_else(|| internal("not the URL of a picture"))?;
-        let Options { mut output, redirects_on_error } = Options::parse(url.options)?;
+        let Options { mut output, redirects_on_error } = Options::parse_url(url.options)?;
         output.restrict(request.settings()?);
 
         let source_url = url.source(request.authority, request.prefix)?;
@@ -70,9 +70,11 @@ impl PictureService {
             Opened::Source(source) => source,
             Opened::Refused(response) => return Ok(response),
         };
-        let may_stay_svg = known.id.is_svg && output.allows_svg();
-        let varies_by_accept = may_stay_svg || output.format == Some(Format::Auto);
-        output.keeps_svg = may_stay_svg && accepts(&request.parts.headers, SVG_TYPE);
+        // Every client shows the other formats that may be kept, or has asked for no other.
+        let rare_type = [(known.id.is_svg, SVG_TYPE), (known.id.is_avif, "image/avif")].into_iter().find(|it| it.0);
+        let varies_by_accept = (output.allows_original() && rare_type.is_some()) || output.format == Some(Format::Auto);
+        output.keeps_original =
+            output.allows_original() && rare_type.is_none_or(|(_, name)| accepts(&request.parts.headers, name));
         if output.format == Some(Format::Auto) && accepts(&request.parts.headers, "image/webp") {
             output.format = Some(Format::Webp);
         }

@@ -13,12 +13,21 @@ const BUILT_IN: VersionNumber = VersionNumber(0);
 /// Code that the versions with `pictures` need.
 #[derive(Clone)]
 pub struct PictureComponent {
-    /// The name of its function in each namespace.
+    /// The function that draws.
+    pub drawing: BuiltInFunction,
+    /// The function that sets text, with the same code.
+    pub text: BuiltInFunction,
+    /// Returns a file with its code. May block.
+    pub open: Arc<dyn Fn() -> io::Result<PathBuf> + Send + Sync>,
+}
+
+/// A function that each namespace has.
+#[derive(Clone)]
+pub struct BuiltInFunction {
+    /// Its name.
     pub name: Label,
     /// Its spec.
     pub spec: fn() -> FunctionSpec,
-    /// Returns a file with its code. May block.
-    pub open: Arc<dyn Fn() -> io::Result<PathBuf> + Send + Sync>,
 }
 
 impl CachedVersion {
@@ -30,17 +39,21 @@ impl CachedVersion {
 impl VersionCache {
     /// The component's version, if this is its name and number.
     pub(crate) fn find_built_in(&self, function: &FunctionName, number: VersionNumber) -> Option<Arc<CachedVersion>> {
-        let component = self.picture_component.get()?;
-        (number == BUILT_IN && function.name == component.name).then(|| self.built_in(component, &function.namespace))
+        let PictureComponent { drawing, text, .. } = self.picture_component.get().filter(|_| number == BUILT_IN)?;
+        let found = [drawing, text].into_iter().find(|built_in| built_in.name == function.name)?;
+        Some(self.built_in(found, &function.namespace))
     }
 
-    /// The component's version, if this version needs it.
-    pub(super) fn built_in_for(&self, version: &FunctionVersion) -> Option<Arc<CachedVersion>> {
-        let component = self.picture_component.get().filter(|_| version.spec.pictures.is_some())?;
-        Some(self.built_in(component, &version.function.namespace))
+    /// The component's versions that this version needs.
+    pub(super) fn built_ins_for(&self, version: &FunctionVersion) -> Vec<Arc<CachedVersion>> {
+        let Some((component, pictures)) = self.picture_component.get().zip(version.spec.pictures.as_ref()) else {
+            return Vec::new();
+        };
+        let text = (!pictures.fonts.is_empty()).then_some(&component.text);
+        [&component.drawing].into_iter().chain(text).map(|it| self.built_in(it, &version.function.namespace)).collect()
     }
 
-    fn built_in(&self, component: &PictureComponent, namespace: &Label) -> Arc<CachedVersion> {
+    fn built_in(&self, component: &BuiltInFunction, namespace: &Label) -> Arc<CachedVersion> {
         let function = FunctionName::new(namespace.clone(), component.name.clone());
         self.get(&function, BUILT_IN).unwrap_or_else(|| {
             let spec = (component.spec)();

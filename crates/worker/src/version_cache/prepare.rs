@@ -130,7 +130,7 @@ impl VersionCache {
         let prepared = runtime.prepare(artifact).await.map_err(prepare_error)?;
         drop(permit);
         // Otherwise the first picture would wait for the compiler.
-        if let Some(component) = self.built_in_for(definition) {
+        for component in self.built_ins_for(definition) {
             self.prepare(&component).await?;
         }
 

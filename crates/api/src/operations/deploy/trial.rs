@@ -87,7 +87,7 @@ impl Api {
                 self.deps.assets.check(archive).await?;
             }
             if let Some(pictures) = &self.deps.pictures {
-                let checked = pictures.check(&deploy.name, &deploy.spec).await;
+                let checked = pictures.check(&deploy.spec).await;
                 checked.map_err(|error| ApiError::new(error.code, error.to_string()))?;
             }
             Ok::<_, ApiError>(path)

@@ -1,5 +1,7 @@
 //! Copies animations without their metadata, or converts them frame by frame.
 mod frames;
+mod gif_writer;
+mod webp_writer;
 
 pub use self::frames::convert;
 use crate::{

@@ -21,6 +21,12 @@ pub fn of_png(file: &[u8]) -> impl Iterator<Item = Chunk<'_>> {
     })
 }
 
+/// The content of the first chunk of a kind, unless it follows the pixels.
+pub fn before_png_pixels<'a>(file: &'a [u8], kind: &[u8; 4]) -> Option<&'a [u8]> {
+    let mut chunks = of_png(file).take_while(|chunk| chunk.kind != b"IDAT");
+    chunks.find(|chunk| chunk.kind == kind).map(|chunk| chunk.content)
+}
+
 /// Whether a file is a PNG with nothing but its pixels and how to show them.
 pub fn is_bare_png(file: &[u8]) -> bool {
     const NEEDED: [&[u8; 4]; 12] =

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use moxcms::{ColorProfile, DataColorSpace, Layout, TransferCharacteristics, Transform8BitExecutor, TransformOptions};
+use moxcms::{
+    ColorProfile, DataColorSpace, Layout, ToneReprCurve, TransferCharacteristics, Transform8BitExecutor,
+    TransformOptions,
+};
 
 use crate::{Error, Result};
 
@@ -15,6 +18,9 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// For CMYK without a profile: coated paper by CGATS TR 001. From Clinton Ingram's Compact ICC Profiles, CC0.
 const DEFAULT_PRESS: &[u8] = include_bytes!("../press.icc");
 
+/// Replaces the date of a generated profile, so that a result always has the same bytes.
+const PROFILE_DATE: [u8; 12] = [0x07, 0xD0, 0, 1, 0, 1, 0, 0, 0, 0, 0, 0];
+
 /// An RGB colour space. The default is sRGB.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Profile(Option<Vec<u8>>);
@@ -23,6 +29,23 @@ impl Profile {
     /// The profile of a file. One that is invalid or not for RGB counts as sRGB, as in browsers.
     pub fn from_icc(icc: Option<Vec<u8>>) -> Self {
         Self(icc.filter(|icc| parse(icc, DataColorSpace::Rgb).is_some()))
+    }
+
+    /// The same for a file whose samples are grey unless it `has_color`. Only then a profile for grey counts.
+    pub(crate) fn of_samples(icc: Option<Vec<u8>>, has_color: bool) -> Self {
+        let gray = icc.as_deref().filter(|_| !has_color).and_then(|icc| parse(icc, DataColorSpace::Gray)?.gray_trc);
+        gray.map_or_else(|| Self::from_icc(icc), |curve| Self::with_curve(ColorProfile::new_srgb(), curve))
+    }
+
+    /// The primaries of a profile with another tone curve.
+    pub(crate) fn with_curve(mut profile: ColorProfile, curve: ToneReprCurve) -> Self {
+        [profile.red_trc, profile.green_trc, profile.blue_trc] = [(); 3].map(|()| Some(curve.clone()));
+        (profile.cicp, profile.description) = (None, None);
+        let mut icc = profile.encode().ok();
+        if let Some(date) = icc.as_mut().and_then(|icc| icc.get_mut(24..36)) {
+            date.copy_from_slice(&PROFILE_DATE);
+        }
+        Self::from_icc(icc)
     }
 
     /// What a file has to contain.
@@ -56,6 +79,20 @@ pub fn convert_cmyk(pixels: &mut [u8], icc: Option<&[u8]>) -> Result<()> {
     apply(&*to_screen, pixels)?;
     compensate_black_point(pixels, black[1]);
     pixels.iter_mut().skip(3).step_by(4).for_each(|alpha| *alpha = u8::MAX);
+    Ok(())
+}
+
+/// The same as Chromium does it: only by the file's own profile, and else as if the inks were ideal.
+pub fn show_cmyk(pixels: &mut [u8], icc: Option<&[u8]>) -> Result<()> {
+    let profile = icc.and_then(|icc| parse(icc, DataColorSpace::Cmyk));
+    let to_screen = profile.and_then(|profile| create_transform(&profile, &ColorProfile::new_srgb()));
+    to_screen.iter().try_for_each(|transform| apply(&**transform, pixels))?;
+    for [colors @ .., last] in pixels.as_chunks_mut::<4>().0 {
+        if to_screen.is_none() {
+            *colors = colors.map(|ink| ((u16::from(!ink) * u16::from(!*last) + 127) / 255) as u8);
+        }
+        *last = u8::MAX;
+    }
     Ok(())
 }
 

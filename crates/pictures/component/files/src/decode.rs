@@ -7,7 +7,12 @@ use image::{
     codecs::{bmp::BmpDecoder, gif::GifDecoder, png::PngDecoder, webp::WebPDecoder},
 };
 
-use crate::{Format, Header, Pixels, Profile, Result, jpeg, samples::Samples, webp::HAS_METADATA};
+use crate::{
+    Format, Header, Pixels, Profile, Result, jpeg,
+    samples::Samples,
+    stated_colors::{find_bmp_profile, find_png_profile},
+    webp::HAS_METADATA,
+};
 
 /// What a decoder may allocate beside its output.
 const MAX_DECODER_BYTES: u64 = 256 << 20;
@@ -17,18 +22,21 @@ const WEBP_FLAGS_OFFSET: usize = 20;
 /// Decodes all pixels, to 8 bits per channel with straight alpha.
 pub fn decode(file: &[u8], header: &Header) -> Result<(RgbaImage, Profile)> {
     match header.format {
-        Format::Jpeg => jpeg::decode(file, 8),
-        Format::Png => read(PngDecoder::with_limits(Cursor::new(file), limits())?),
+        Format::Jpeg => jpeg::decode(file, 8, header.has_screen_inks),
+        Format::Png => {
+            let (pixels, profile) = read(PngDecoder::with_limits(Cursor::new(file), limits())?)?;
+            Ok((pixels, find_png_profile(file, profile)))
+        }
         Format::WebP => read(open_webp(file)?),
         Format::Gif => read(GifDecoder::new(Cursor::new(file))?),
-        Format::Bmp => read(open_bmp(file)?),
+        Format::Bmp => Ok((read(open_bmp(file)?)?.0, find_bmp_profile(file))),
     }
 }
 
 /// Decodes at least `eighths` (1 to 8) of the width and height, in the form that takes the least time.
 pub fn decode_reduced(file: &[u8], header: &Header, eighths: u32) -> Result<(Pixels, Profile)> {
     if header.format == Format::Jpeg {
-        return jpeg::decode_reduced(file, eighths);
+        return jpeg::decode_reduced(file, eighths, header.has_screen_inks);
     }
     decode(file, header).map(|(pixels, profile)| (Pixels::Rgba(pixels), profile))
 }
@@ -37,9 +45,10 @@ fn read(mut decoder: impl ImageDecoder) -> Result<(RgbaImage, Profile)> {
     decoder.set_limits(limits())?;
     // The pixels are used even if the profile is invalid.
     let icc = decoder.icc_profile().unwrap_or_default();
+    let profile = Profile::of_samples(icc, decoder.color_type().has_color());
     let mut samples = Samples::new(decoder.dimensions(), decoder.color_type());
     decoder.read_image(samples.as_mut_bytes())?;
-    Ok((samples.into_rgba(), Profile::from_icc(icc)))
+    Ok((samples.into_rgba(), profile))
 }
 
 pub(crate) fn open_webp(file: &[u8]) -> Result<WebPDecoder<Cursor<Cow<'_, [u8]>>>> {

@@ -6,7 +6,7 @@ use crate::{
     Error, Format, MAX_SIDE, Result, Size, chunks, count_pixels, decode,
     format::name_other_format,
     jpeg,
-    metadata::{find_orientation, png_blocks, webp_blocks},
+    metadata::{find_orientation, find_shown_orientation, png_blocks, webp_blocks},
     orientation,
 };
 
@@ -28,6 +28,8 @@ pub struct Header {
     pub is_lossy: bool,
     /// Whether it can be decoded at a reduced size without memory for all its pixels.
     pub is_reducible: bool,
+    /// Whether CMYK looks as in Chromium. Otherwise it looks as in print, with the darkest ink as black.
+    pub has_screen_inks: bool,
 }
 
 impl Header {
@@ -42,6 +44,7 @@ impl Header {
             frames: 1,
             is_lossy: false,
             is_reducible: false,
+            has_screen_inks: false,
         };
         Ok(match format {
             Format::Jpeg => jpeg::read_header(file)?,
@@ -62,6 +65,12 @@ impl Header {
             }
             Format::Bmp => plain(decode::open_bmp(file)?.dimensions()),
         })
+    }
+
+    /// Reads it as Chromium does, which knows fewer places for the orientation than editors.
+    pub fn read_as_browsers(file: &[u8]) -> Result<Self> {
+        let header = Self::read(file)?;
+        Ok(Self { orientation: find_shown_orientation(file, header.format), has_screen_inks: true, ..header })
     }
 
     /// The size after it is turned.

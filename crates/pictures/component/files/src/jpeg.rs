@@ -10,8 +10,9 @@ use libjpeg_turbo_rs::{
 
 use self::layout::{End, Layout};
 use crate::{
-    Error, Format, Header, MAX_SIDE, Pixels, Plane, Profile, Result, Window, color::convert_cmyk,
-    metadata::find_orientation,
+    Error, Format, Header, MAX_SIDE, Pixels, Plane, Profile, Result, Window,
+    color::{convert_cmyk, show_cmyk},
+    metadata::{Block, find_orientation},
 };
 
 const END_OF_IMAGE: [u8; 2] = [0xFF, 0xD9];
@@ -26,38 +27,45 @@ pub fn read_header(file: &[u8]) -> Result<Header> {
     Ok(Header {
         format: Format::Jpeg,
         stored_size: (frame.width.into(), frame.height.into()),
-        orientation: find_orientation(Layout::read(file).metadata),
+        orientation: find_orientation(list_metadata(file)),
         frames: 1,
         is_lossy: true,
         is_reducible: has_usual_planes(&decoder) && !decoder.has_multiple_scans(),
+        has_screen_inks: false,
     })
 }
 
-pub fn decode(file: &[u8], eighths: u32) -> Result<(RgbaImage, Profile)> {
+pub fn list_metadata(file: &[u8]) -> Vec<Block<'_>> {
+    Layout::read(file).metadata
+}
+
+pub fn decode(file: &[u8], eighths: u32, has_screen_inks: bool) -> Result<(RgbaImage, Profile)> {
     let file = complete(file)?;
     let mut decoder = open(&file)?;
     if has_finer_color(&decoder) {
         return decode_unusual_planes(decoder);
     }
-    let has_inks = decoder.header().components.len() == 4;
+    let components = decoder.header().components.len();
+    let has_inks = components == 4;
     decoder.set_output_format(if has_inks { PixelFormat::Cmyk } else { PixelFormat::Rgba });
     decoder.set_scale(scaling_factor(eighths)?);
     let mut image = decoder.decode_image()?;
     if has_inks {
         // Files follow Adobe, which stores the amounts of ink inverted.
         image.data.iter_mut().for_each(|sample| *sample = !*sample);
-        convert_cmyk(&mut image.data, image.icc_profile.take().as_deref())?;
+        let convert = if has_screen_inks { show_cmyk } else { convert_cmyk };
+        convert(&mut image.data, image.icc_profile.take().as_deref())?;
     }
     let pixels = RgbaImage::from_raw(image.width as u32, image.height as u32, image.data);
-    Ok((pixels.ok_or_else(Error::truncated)?, Profile::from_icc(image.icc_profile)))
+    Ok((pixels.ok_or_else(Error::truncated)?, Profile::of_samples(image.icc_profile, components > 1)))
 }
 
 /// Leaves a usual photo in its planes.
-pub fn decode_reduced(file: &[u8], eighths: u32) -> Result<(Pixels, Profile)> {
+pub fn decode_reduced(file: &[u8], eighths: u32, has_screen_inks: bool) -> Result<(Pixels, Profile)> {
     let file = complete(file)?;
     let decoder = open(&file)?;
     if !has_usual_planes(&decoder) {
-        return decode(&file, eighths).map(|(pixels, profile)| (Pixels::Rgba(pixels), profile));
+        return decode(&file, eighths, has_screen_inks).map(|(pixels, profile)| (Pixels::Rgba(pixels), profile));
     }
     let factor = scaling_factor(eighths)?;
     let mut handle = TjHandle::new();
@@ -151,7 +159,7 @@ mod tests {
         let others = ["sampling-fine-chroma.jpg", "sampling-1x4.jpg", "sampling-2-and-4.jpg", "arithmetic.jpg"];
         for name in SCANS.into_iter().chain(others) {
             assert_shows_pattern(&read(&sample(name)).unwrap(), name);
-            let (pixels, _) = decode_reduced(&sample(name), 6).unwrap();
+            let (pixels, _) = decode_reduced(&sample(name), 6, false).unwrap();
             assert_shows_pattern(&pixels.to_rgba(Window::WHOLE, (75, 67)).unwrap(), name);
         }
     }
@@ -181,7 +189,7 @@ mod tests {
                     Ok(pixels) => assert!(pixels == expected, "{name} with {length} bytes"),
                     Err(error) => {
                         assert!(matches!(error, Error::Damaged(_)), "{name} with {length} bytes: {error}");
-                        assert!(decode_reduced(&file[..length], 2).is_err(), "{name} with {length} bytes");
+                        assert!(decode_reduced(&file[..length], 2, false).is_err(), "{name} with {length} bytes");
                     }
                 }
             }

@@ -1,5 +1,6 @@
 //! Reads, resizes and writes pictures. The built-in component and the example `image-service` share this code.
 pub mod animation;
+mod avif; // reads only its size, and whether it has metadata
 mod chunks;
 mod color; // colour profiles
 mod decode;
@@ -13,12 +14,14 @@ pub mod orientation;
 mod pixels;
 mod resize;
 mod samples; // converts decoded samples to RGBA
+mod stated_colors; // the colour spaces of PNG and BMP
 mod subsampling; // converts RGB to the planes of JPEG
 #[cfg(test)]
 mod test_files;
 mod webp; // encodes lossy WebP
 
 pub use self::{
+    avif::Avif,
     chunks::is_bare_png,
     color::Profile,
     decode::{decode, decode_reduced},

@@ -5,7 +5,11 @@ use std::borrow::Cow;
 use image::metadata::Orientation;
 use miniz_oxide::inflate::decompress_to_vec_zlib_with_limit;
 
-use super::chunks::{self, Chunk};
+use crate::{
+    Format,
+    chunks::{self, Chunk},
+    jpeg,
+};
 
 /// What precedes EXIF in JPEG. Many programs copy it into the other formats too.
 const EXIF_PREFIX: &[u8] = b"Exif\0\0";
@@ -45,6 +49,20 @@ pub fn find_orientation<'a>(blocks: impl IntoIterator<Item = Block<'a>>) -> Orie
         }
     }
     from_xmp.unwrap_or(Orientation::NoTransforms)
+}
+
+/// Chromium reads only the EXIF of a JPEG file, and the chunk for it before the pixels of a PNG file.
+pub fn find_shown_orientation(file: &[u8], format: Format) -> Orientation {
+    match format {
+        Format::Jpeg => {
+            find_orientation(jpeg::list_metadata(file).into_iter().filter(|it| matches!(it, Block::Exif(_))))
+        }
+        Format::Png => {
+            let exif = chunks::before_png_pixels(file, b"eXIf").filter(|exif| !exif.starts_with(EXIF_PREFIX));
+            find_orientation(exif.map(|exif| Block::Exif(exif.into())))
+        }
+        Format::WebP | Format::Gif | Format::Bmp => Orientation::NoTransforms,
+    }
 }
 
 /// The metadata of a WebP file.

@@ -11,7 +11,7 @@ use crate::{Error, Pixels, Plane, Result, Size, chunks, count_pixels};
 
 /// It takes half the time of the default method, for files that are 4 % larger. Faster methods ignore that a file has
 /// only 512 KiB for the modes of its blocks, and fail on busy pictures.
-const FAST_METHOD: i32 = 2;
+pub const FAST_METHOD: i32 = 2;
 
 /// Its files are as small as the default method's. Up to this number of pixels, that costs little time.
 const THOROUGH_METHOD: i32 = 3;
@@ -22,9 +22,8 @@ const MAX_COMPRESSED_ALPHA_PIXELS: u64 = 16_000_000;
 
 /// The bits of the chunk `VP8X` that announce other chunks.
 pub const HAS_METADATA: u8 = 0x0C;
-pub const HAS_ALPHA: u8 = 0x10;
+const HAS_ALPHA: u8 = 0x10;
 const HAS_PROFILE: u8 = 0x20;
-pub const IS_ANIMATED: u8 = 0x02;
 
 /// Encodes pixels with up to 16,383 per side. Transparency stays exact.
 pub fn encode_lossy(pixels: Pixels, icc: Option<&[u8]>, quality: u8) -> Result<Vec<u8>> {
@@ -93,7 +92,7 @@ fn narrow(samples: &mut [u8], factor: u16, offset: u16) {
     }
 }
 
-fn wrong_version() -> Error {
+pub fn wrong_version() -> Error {
     Error::internal("libwebp does not match its bindings")
 }
 

@@ -3,7 +3,7 @@
 //! A first pass with placeholders finds how large each is drawn. The renderer then gets it decoded at that size.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     hash::{DefaultHasher, Hasher},
     sync::{Arc, Mutex},
 };
@@ -12,13 +12,15 @@ use image::{
     ExtendedColorType, ImageEncoder, RgbaImage,
     codecs::png::{CompressionType, FilterType, PngEncoder},
 };
-use onrush_picture_files::{Error as FileError, Format, Header, Profile, Size, Window, count_pixels};
+use onrush_picture_files::{
+    Error as FileError, Format, Header, Profile, Size, Window, count_pixels, is_opaque, resize,
+};
 use resvg::{
     tiny_skia::Transform,
     usvg::{self, Group, ImageKind, Node, roxmltree::Document},
 };
 
-use super::{build_tree, text::Typesetter};
+use super::{Resources, build_tree};
 use crate::{
     error::{Error, Result},
     geometry::MAX_PIXELS,
@@ -37,6 +39,7 @@ const MAX_ICON_PIXELS: u64 = 256 * 256;
 /// The hash of a file.
 type Key = [u8; 8];
 
+#[derive(Default)]
 pub struct Photos {
     by_key: BTreeMap<Key, Photo>,
     /// What is drawn before anything else, if that is a photo.
@@ -46,12 +49,19 @@ pub struct Photos {
 }
 
 struct Photo {
-    file: Vec<u8>,
-    header: Header,
+    content: Content,
+    /// Upright.
+    size: Size,
     /// How often the document uses it.
     uses: usize,
     /// From its pixels to the document, for each use outside of patterns, masks and nested documents.
     places: Vec<Transform>,
+}
+
+enum Content {
+    File(Vec<u8>, Header),
+    /// In sRGB.
+    Pixels(RgbaImage),
 }
 
 /// The photos for the renderer, by their keys.
@@ -64,11 +74,17 @@ impl Prepared {
 }
 
 impl Photos {
-    /// Also returns the size of the document.
-    pub fn find(document: &Document<'_>, typesetter: &Typesetter) -> Result<(Self, usvg::Size)> {
-        let found = Mutex::new(Self { by_key: BTreeMap::new(), first: None, large: 0 });
+    /// Adds a picture that is decoded already. `name` stands for its file.
+    pub fn add_pixels(&mut self, name: &[u8], pixels: RgbaImage) {
+        let size = pixels.dimensions();
+        self.by_key.insert(key_of(name), Photo { content: Content::Pixels(pixels), size, uses: 0, places: Vec::new() });
+    }
+
+    /// Adds those of a document. Also returns its size.
+    pub fn find(self, document: &Document<'_>, resources: &Resources) -> Result<(Self, usvg::Size)> {
+        let found = Mutex::new(self);
         let add = |file: &[u8]| found.lock().expect("a panic ends the call").add(file).map(Some);
-        let tree = build_tree(document, typesetter, &add, 0)?;
+        let tree = build_tree(document, resources, &add, 0)?;
         let mut photos = found.into_inner().expect("a panic ends the call");
         // Without a width and a height, the number of its pixels decides how large a photo is.
         let mut images = document.descendants().filter(|node| node.has_tag_name("image"));
@@ -83,7 +99,7 @@ impl Photos {
     pub fn prepare(&self, canvas: &mut RgbaImage, to_canvas: Transform) -> Result<Prepared> {
         let mut prepared = BTreeMap::new();
         let mut pixels = 0;
-        for (key, photo) in &self.by_key {
+        for (key, photo) in self.by_key.iter().filter(|(_, photo)| photo.uses > 0) {
             if self.first == Some(*key)
                 && let Some((corner, size)) = photo.find_whole_pixels(to_canvas, canvas.dimensions())
             {
@@ -109,16 +125,20 @@ impl Photos {
     /// Returns a placeholder.
     fn add(&mut self, file: &[u8]) -> Result<ImageKind> {
         let key = key_of(file);
-        let header = read_header(file)?;
-        self.large += usize::from(count_pixels(header.size()) > MAX_ICON_PIXELS && !self.by_key.contains_key(&key));
-        self.by_key
-            .entry(key)
-            .or_insert_with(|| Photo { file: file.to_vec(), header, uses: 0, places: Vec::new() })
-            .uses += 1;
+        let photo = match self.by_key.entry(key) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => {
+                let header = read_header(file)?;
+                self.large += usize::from(count_pixels(header.size()) > MAX_ICON_PIXELS);
+                let content = Content::File(file.to_vec(), header);
+                place.insert(Photo { content, size: header.size(), uses: 0, places: Vec::new() })
+            }
+        };
+        photo.uses += 1;
         if self.large > MAX_PHOTOS {
             return Err(Error::too_large(format!("the SVG has more than {MAX_PHOTOS} photos")));
         }
-        let (width, height) = header.size();
+        let (width, height) = photo.size;
         Ok(ImageKind::PNG(Arc::new([PNG_START, &width.to_be_bytes(), &height.to_be_bytes(), &key].concat())))
     }
 
@@ -136,7 +156,7 @@ impl Photos {
 impl Photo {
     /// It is never enlarged here.
     fn drawn_size(&self, to_canvas: Transform) -> Size {
-        let (width, height) = self.header.size();
+        let (width, height) = self.size;
         if self.places.len() != self.uses {
             return (width, height);
         }
@@ -147,11 +167,15 @@ impl Photo {
 
     /// Its corner and size, if it is opaque, upright, used once, and covers whole pixels within the canvas.
     fn find_whole_pixels(&self, to_canvas: Transform, canvas: Size) -> Option<(Size, Size)> {
-        let ([place], 1, Format::Jpeg) = (&self.places[..], self.uses, self.header.format) else { return None };
+        let is_opaque = match &self.content {
+            Content::File(_, header) => header.format == Format::Jpeg,
+            Content::Pixels(pixels) => is_opaque(pixels),
+        };
+        let ([place], 1, true) = (&self.places[..], self.uses, is_opaque) else { return None };
         let place = to_canvas.pre_concat(*place);
         let whole =
             |length: f32| (length > -0.01 && (length - length.round()).abs() < 0.01).then(|| length.round() as u32);
-        let (width, height) = self.header.size();
+        let (width, height) = self.size;
         let corner = (whole(place.tx)?, whole(place.ty)?);
         let size = (whole(width as f32 * place.sx)?, whole(height as f32 * place.sy)?);
         let is_within = size.0 <= canvas.0.checked_sub(corner.0)? && size.1 <= canvas.1.checked_sub(corner.1)?;
@@ -160,13 +184,18 @@ impl Photo {
 
     /// Upright, and in sRGB.
     fn decode(&self, size: Size) -> Result<RgbaImage> {
-        let (width, height) = self.header.size();
+        let (file, header) = match &self.content {
+            Content::File(file, header) => (file, *header),
+            Content::Pixels(pixels) if size == self.size => return Ok(pixels.clone()),
+            Content::Pixels(pixels) => return Ok(resize(pixels, Window::WHOLE, size)?),
+        };
+        let (width, height) = self.size;
         let scale = (f64::from(size.0) / f64::from(width)).max(f64::from(size.1) / f64::from(height));
         let (mut pixels, profile) = if size == (width, height) {
-            let (pixels, profile) = onrush_picture_files::decode(&self.file, &self.header)?;
-            (onrush_picture_files::orientation::apply(pixels, self.header.orientation), profile)
+            let (pixels, profile) = onrush_picture_files::decode(file, &header)?;
+            (onrush_picture_files::orientation::apply(pixels, header.orientation), profile)
         } else {
-            let decoded = Decoded::new(&self.file, self.header, scale)?;
+            let decoded = Decoded::new(file, header, scale)?;
             (decoded.to_rgba(Window::WHOLE, size)?, decoded.profile)
         };
         profile.convert(&mut pixels, &Profile::default())?;

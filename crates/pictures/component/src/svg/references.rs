@@ -2,26 +2,28 @@
 
 use resvg::usvg::roxmltree::{Document, Node};
 
+use super::parts::Parts;
 use crate::error::{Error, Result};
 
-pub fn check(document: &Document<'_>) -> Result<()> {
+pub fn check(document: &Document<'_>, parts: &Parts) -> Result<()> {
     // In a `switch`, the next element takes its place.
     let has_fallback = |node: Node<'_, '_>| node.parent().is_some_and(|parent| parent.has_tag_name("switch"));
     if document.descendants().any(|node| node.has_tag_name("foreignObject") && !has_fallback(node)) {
         return Err(Error::foreign_object());
     }
-    match document.descendants().find_map(find_external) {
+    match document.descendants().find_map(|node| find_external(node, parts)) {
         Some(target) => Err(Error::external_reference(target)),
         None => Ok(()),
     }
 }
 
-fn find_external<'a>(node: Node<'a, '_>) -> Option<&'a str> {
+fn find_external<'a>(node: Node<'a, '_>, parts: &Parts) -> Option<&'a str> {
     if node.is_text() && node.parent()?.has_tag_name("style") {
         return find_in_css(node.text()?);
     }
     node.attributes().find_map(|attribute| match attribute.name() {
         // A link is only followed by a click.
+        "href" if parts.get(attribute.value()).is_some() => None,
         "href" => Some(attribute.value().trim()).filter(|target| !node.has_tag_name("a") && is_external(target)),
         "style" | "fill" | "stroke" | "filter" | "mask" | "clip-path" => find_in_css(attribute.value()),
         _ => None,

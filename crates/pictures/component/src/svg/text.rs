@@ -1,7 +1,7 @@
-//! Sets the text of a document, and writes the document again with glyphs in its place.
+//! Writes a document again with glyphs in place of its text, and with only the CSS that the renderer reads.
 //!
-//! The renderer then paints them like any shape. Style sheets become `style` attributes, because their selectors would
-//! match other elements afterwards.
+//! The renderer then paints the glyphs like any shape. Style sheets become `style` attributes, because their selectors
+//! would match other elements afterwards.
 mod cascade; // the declarations that apply to an element
 mod colr; // paints glyphs with layers of colour
 mod content; // the characters of a `<text>`, with their styles and positions
@@ -14,6 +14,7 @@ mod markup; // writes XML
 mod paint; // from placed clusters to shapes
 mod placing; // anchors, shifts and turns
 mod style;
+mod values; // current CSS in the forms that the renderer reads
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -21,16 +22,10 @@ use std::{
 };
 
 use resvg::usvg::roxmltree::{Document, Node, NodeId};
+use typed_arena::Arena;
 
-pub use self::style::DEFAULT_FONT_SIZE;
-use self::{
-    cascade::Cascade,
-    content::Content,
-    fonts::Fonts,
-    glyphs::{Bitmaps, Glyphs},
-    markup::Tag,
-    style::Style,
-};
+use self::{cascade::Cascade, content::Content, glyphs::Glyphs, markup::Tag, style::Style};
+pub use self::{fonts::Fonts, glyphs::Bitmaps, style::DEFAULT_FONT_SIZE};
 use super::{MAX_DEPTH, MAX_EXPANDED_NODES, is_svg_element, too_complex};
 use crate::error::{Error, Result};
 
@@ -46,6 +41,8 @@ const MAX_ADDED_BYTES: usize = 48 << 20;
 pub struct Typeset {
     pub document: String,
     pub bitmaps: Bitmaps,
+    /// The first characters that no font has.
+    pub missing: Vec<char>,
 }
 
 /// Sets the documents of one call.
@@ -56,25 +53,36 @@ pub struct Typesetter {
 }
 
 impl Typesetter {
-    pub fn new(fonts: Vec<Vec<u8>>) -> Result<Self> {
-        Ok(Self { fonts: Fonts::new(fonts)?, done: Mutex::default() })
+    pub fn new(fonts: Fonts) -> Self {
+        Self { fonts, done: Mutex::default() }
     }
 
-    /// `None` if the document has no text.
-    pub fn set(&self, document: &Document<'_>) -> Result<Option<Arc<Typeset>>> {
-        if !document.descendants().any(|node| node.has_tag_name("text")) {
-            return Ok(None);
-        }
-        let mut done = self.done.lock().expect("a panic ends the call");
+    pub fn set(&self, document: &Document<'_>) -> Result<Arc<Typeset>> {
+        let done = self.done.lock().expect("a panic ends the call");
         if let Some(typeset) = done.get(document.input_text()) {
-            return Ok(Some(Arc::clone(typeset)));
+            return Ok(Arc::clone(typeset));
         }
         let added: usize = done.iter().map(|(source, it)| it.document.len().saturating_sub(source.len())).sum();
+        drop(done);
         let max_bytes = document.input_text().len() + MAX_ADDED_BYTES.saturating_sub(added);
-        let typeset = Arc::new(rewrite(document, &self.fonts, max_bytes)?);
-        done.insert(document.input_text().to_owned(), Arc::clone(&typeset));
-        Ok(Some(typeset))
+        Ok(self.insert(document, rewrite(document, &self.fonts, max_bytes)?))
     }
+
+    /// Keeps the result for a document, and logs the characters that it lacks.
+    pub fn insert(&self, document: &Document<'_>, typeset: Typeset) -> Arc<Typeset> {
+        if !typeset.missing.is_empty() {
+            let codes: Vec<_> = typeset.missing.iter().map(|it| format!("U+{:04X}", u32::from(*it))).collect();
+            eprintln!("drawn as a box, since pictures.fonts has no font for it: {}", codes.join(" "));
+        }
+        let typeset = Arc::new(typeset);
+        self.done.lock().expect("a panic ends the call").insert(document.input_text().to_owned(), Arc::clone(&typeset));
+        typeset
+    }
+}
+
+/// For the only document of a call.
+pub fn rewrite_alone(document: &Document<'_>, fonts: &Fonts) -> Result<Typeset> {
+    rewrite(document, fonts, document.input_text().len() + MAX_ADDED_BYTES)
 }
 
 fn rewrite(document: &Document<'_>, fonts: &Fonts, max_bytes: usize) -> Result<Typeset> {
@@ -85,7 +93,9 @@ fn rewrite(document: &Document<'_>, fonts: &Fonts, max_bytes: usize) -> Result<T
             by_id.entry(id).or_insert(node);
         }
     }
-    let source = Source { cascade: Cascade::new(&sheets), by_id, fonts, font_faces: cascade::find_font_faces(&sheets) };
+    let texts = Arena::new();
+    let cascade = Cascade::new(&sheets, &texts)?;
+    let source = Source { cascade, by_id, fonts, font_faces: cascade::find_font_faces(&sheets) };
     let mut writer = Writer {
         source: &source,
         glyphs: Glyphs::default(),
@@ -96,13 +106,9 @@ fn rewrite(document: &Document<'_>, fonts: &Fonts, max_bytes: usize) -> Result<T
         characters: 0,
         missing: BTreeSet::new(),
     };
-    writer.write(document.root_element(), &Style::default(), None, 0)?;
-    if !writer.missing.is_empty() {
-        let codes: Vec<_> =
-            writer.missing.iter().take(MAX_LOGGED).map(|it| format!("U+{:04X}", u32::from(*it))).collect();
-        eprintln!("drawn as a box, since pictures.fonts has no font for it: {}", codes.join(" "));
-    }
-    Ok(Typeset { document: writer.xml, bitmaps: writer.glyphs.bitmaps })
+    writer.write(document.root_element(), &Style::with_language(fonts.language.as_deref()), None, 0)?;
+    let missing = writer.missing.into_iter().take(MAX_LOGGED).collect();
+    Ok(Typeset { document: writer.xml, bitmaps: writer.glyphs.bitmaps, missing })
 }
 
 /// What the elements of a document refer to.
@@ -144,7 +150,7 @@ impl<'a> Writer<'a> {
         if depth > MAX_DEPTH || self.elements > MAX_EXPANDED_NODES || self.xml.len() > self.max_bytes {
             return Err(too_complex());
         }
-        let declarations = self.source.cascade.declarations(node);
+        let declarations = self.source.cascade.declarations(node, &parent.variables)?;
         let style = parent.of_child(node, &declarations);
         let id = if self.copying.is_empty() { node.attribute("id") } else { id };
         let tag = Tag { node, declarations: &declarations, id };
@@ -160,10 +166,11 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Text inherits from the `<use>` that shows it, so each one gets a copy of its own.
+    /// Text and `var()` inherit from the `<use>` that shows them, so each one gets a copy of its own.
     fn write_use(&mut self, tag: &Tag<'_, '_>, style: &Style<'a>, depth: u32) -> Result<()> {
         let may_show_text = |node: Node<'_, '_>| node.has_tag_name("text") || node.has_tag_name("use");
-        match self.source.follow(tag.node).filter(|target| target.descendants().any(may_show_text)) {
+        let needs_copy = |target: &Node<'_, '_>| !style.variables.is_empty() || target.descendants().any(may_show_text);
+        match self.source.follow(tag.node).filter(needs_copy) {
             None => tag.open("use", markup::href(tag.node), &mut self.xml),
             Some(target) if self.copying.contains(&target.id()) || tag.node.ancestors().any(|it| it == target) => {
                 return Ok(());

@@ -1,4 +1,4 @@
-//! Decodes and encodes animations, one frame at a time. Each frame covers the whole picture.
+//! Decodes and encodes animations, one frame at a time.
 
 use std::io::Cursor;
 
@@ -8,21 +8,25 @@ use image::{
     metadata::LoopCount,
 };
 
+use super::{gif_writer::GifWriter, webp_writer::WebPWriter};
 use crate::{
-    Error, Format, Header, Pixels, Profile, Result, Size, chunks,
+    Error, Format, Header, Profile, Result, Size,
     decode::{limits, open_webp},
-    encode::{encode, to_gif_frame},
-    webp::{HAS_ALPHA, IS_ANIMATED, write_chunk},
+    stated_colors::find_png_profile,
 };
 
 /// Of an encoded animation.
 const MAX_BYTES: usize = 32 << 20;
 
-/// At least this many pixels share one sample for the palette of a frame.
-const MIN_SAMPLE_STEP: u64 = 10;
+/// Browsers show a frame of up to 10 ms for this long.
+const DEFAULT_MILLISECONDS: u32 = 100;
 
-/// The flag of a frame in WebP that lets it replace the previous one.
-const NO_BLENDING: u8 = 0x02;
+/// Stores what each frame changes.
+pub(super) trait AnimationWriter {
+    fn push(&mut self, pixels: RgbaImage, milliseconds: u32) -> Result<()>;
+
+    fn finish(self: Box<Self>) -> Result<Vec<u8>>;
+}
 
 /// Decodes each frame to sRGB, passes it through `change`, and encodes the result as WebP or else as GIF.
 ///
@@ -34,22 +38,25 @@ pub fn convert<E: From<Error>>(
     change: impl Fn(RgbaImage) -> Result<RgbaImage, E>,
 ) -> Result<Vec<u8>, E> {
     let Animation { frames, profile, plays } = Animation::open(file, header.format)?;
-    let mut writer = Writer::new(format, size, plays)?;
+    let mut writer: Box<dyn AnimationWriter> = match format {
+        Format::WebP => Box::new(WebPWriter::new(size, plays, quality)?),
+        _ => Box::new(GifWriter::new(size, plays)?),
+    };
     for frame in frames.take(header.frames) {
         let frame = frame.map_err(Error::from)?;
         let (numerator, denominator) = frame.delay().numer_denom_ms();
+        let milliseconds = Some(numerator / denominator.max(1)).filter(|milliseconds| *milliseconds > 10);
         let mut pixels = frame.into_buffer();
         profile.convert(&mut pixels, &Profile::default())?;
-        if writer.push(change(pixels)?, numerator / denominator.max(1), quality)? > MAX_BYTES {
-            let advice = "ask for a smaller size, or for its first frame with anim=false";
-            return Err(Error::TooLarge(format!(
-                "the animation would have more than {} MiB: {advice}",
-                MAX_BYTES >> 20
-            ))
-            .into());
-        }
+        writer.push(change(pixels)?, milliseconds.unwrap_or(DEFAULT_MILLISECONDS))?;
     }
-    Ok(writer.finish()?)
+    let file = writer.finish()?;
+    if file.len() > MAX_BYTES {
+        let advice = "ask for a smaller size, or for its first frame with anim=false";
+        let why = format!("the animation would have more than {} MiB: {advice}", MAX_BYTES >> 20);
+        return Err(Error::TooLarge(why).into());
+    }
+    Ok(file)
 }
 
 struct Animation<'f> {
@@ -73,7 +80,8 @@ impl<'f> Animation<'f> {
             Format::Png => {
                 let mut decoder = PngDecoder::with_limits(Cursor::new(file), limits())?;
                 let icc = decoder.icc_profile().unwrap_or_default();
-                Ok(Self::new(decoder.apng()?, icc))
+                let animation = Self::new(decoder.apng()?, icc);
+                Ok(Self { profile: find_png_profile(file, animation.profile), ..animation })
             }
             Format::WebP => {
                 let mut decoder = open_webp(file)?;
@@ -91,69 +99,4 @@ impl<'f> Animation<'f> {
         };
         Self { frames: decoder.into_frames(), profile: Profile::from_icc(icc), plays }
     }
-}
-
-enum Writer {
-    Gif(gif::Encoder<Vec<u8>>),
-    /// The content of the chunk `RIFF`.
-    WebP(Vec<u8>),
-}
-
-impl Writer {
-    fn new(format: Format, (width, height): Size, plays: u16) -> Result<Self> {
-        if format == Format::WebP {
-            let mut content = b"WEBP".to_vec();
-            let header = [[IS_ANIMATED | HAS_ALPHA, 0, 0, 0].as_slice(), &to_u24s(&[width - 1, height - 1])].concat();
-            write_chunk(&mut content, b"VP8X", &header);
-            write_chunk(&mut content, b"ANIM", &[[0_u8; 4].as_slice(), &plays.to_le_bytes()].concat());
-            return Ok(Self::WebP(content));
-        }
-        let mut encoder = gif::Encoder::new(Vec::new(), width as u16, height as u16, &[]).map_err(Error::internal)?;
-        encoder
-            .set_repeat(plays.checked_sub(1).map_or(gif::Repeat::Infinite, gif::Repeat::Finite))
-            .map_err(Error::internal)?;
-        Ok(Self::Gif(encoder))
-    }
-
-    /// Returns the length of the file so far.
-    fn push(&mut self, pixels: RgbaImage, milliseconds: u32, quality: u8) -> Result<usize> {
-        match self {
-            Self::Gif(encoder) => {
-                let mut frame = to_gif_frame(pixels, MIN_SAMPLE_STEP);
-                // Browsers show a frame of one hundredth of a second for ten.
-                let hundredths = if milliseconds > 10 { (milliseconds / 5).div_ceil(2).max(2) } else { 0 };
-                frame.delay = u16::try_from(hundredths).unwrap_or(u16::MAX);
-                frame.dispose = gif::DisposalMethod::Background;
-                encoder.write_frame(&frame).map_err(Error::internal)?;
-                Ok(encoder.get_ref().len())
-            }
-            Self::WebP(content) => {
-                let (width, height) = pixels.dimensions();
-                let still = encode(Pixels::Rgba(pixels), &Profile::default(), Format::WebP, quality)?;
-                let mut frame = to_u24s(&[0, 0, width - 1, height - 1, milliseconds.min(0xFF_FFFF)]);
-                frame.push(NO_BLENDING);
-                for chunk in chunks::of_webp(&still).filter(|chunk| chunk.kind != b"VP8X") {
-                    write_chunk(&mut frame, chunk.kind, chunk.content);
-                }
-                write_chunk(content, b"ANMF", &frame);
-                Ok(content.len())
-            }
-        }
-    }
-
-    fn finish(self) -> Result<Vec<u8>> {
-        match self {
-            Self::Gif(encoder) => encoder.into_inner().map_err(Error::internal),
-            Self::WebP(content) => {
-                let mut file = Vec::new();
-                write_chunk(&mut file, b"RIFF", &content);
-                Ok(file)
-            }
-        }
-    }
-}
-
-/// Three bytes for each number, the least significant first.
-fn to_u24s(numbers: &[u32]) -> Vec<u8> {
-    numbers.iter().flat_map(|number| number.to_le_bytes().into_iter().take(3)).collect()
 }

@@ -6,7 +6,13 @@ use resvg::usvg::roxmltree::{Document, NS_XML_URI, Node};
 use simplecss::{AttributeOperator, PseudoClass, Rule};
 use svgtypes::FontShorthand;
 
-use super::css;
+use typed_arena::Arena;
+
+use super::{
+    css::{self, ROOT_ATTRIBUTE},
+    values::{Values, Variables, find_geometry},
+};
+use crate::error::{Error, Result};
 
 /// What the shorthand `font` resets without being able to set it.
 const RESET_BY_FONT: [&str; 7] = [
@@ -19,13 +25,20 @@ const RESET_BY_FONT: [&str; 7] = [
     "font-variant-east-asian",
 ];
 
-pub struct Cascade<'a>(Vec<Rule<'a>>);
+pub struct Cascade<'a> {
+    rules: Vec<Rule<'a>>,
+    values: Values<'a>,
+}
 
 /// Names and values. A later one wins.
 pub struct Declarations<'a> {
     all: Vec<(&'a str, &'a str)>,
+    /// How many of the first are attributes without a namespace.
+    plain: usize,
     /// How many of the first are attributes.
     attributes: usize,
+    /// With the inherited ones.
+    pub variables: Variables<'a>,
 }
 
 pub fn find_sheets(document: &Document<'_>) -> Vec<String> {
@@ -45,27 +58,47 @@ pub fn find_font_faces(sheets: &[String]) -> BTreeSet<String> {
 }
 
 impl<'a> Cascade<'a> {
-    pub fn new(sheets: &'a [String]) -> Self {
-        Self(css::rules(sheets))
+    /// `texts` holds what is not in the document.
+    pub fn new(sheets: &'a [String], texts: &'a Arena<String>) -> Result<Self> {
+        Ok(Self { rules: css::rules(sheets, texts)?, values: Values::new(texts) })
     }
 
-    pub fn declarations(&self, node: Node<'a, 'a>) -> Declarations<'a> {
-        let in_namespace = |namespace| node.attributes().filter(move |it| it.namespace() == namespace);
-        let attributes = in_namespace(None).chain(in_namespace(Some(NS_XML_URI)));
-        let all: Vec<_> = attributes.map(|it| (it.name(), it.value())).collect();
-        let mut found = Declarations { attributes: all.len(), all };
-
-        let rules = self.0.iter().filter(|rule| rule.selector.matches(&Element(node)));
+    pub fn declarations(&self, node: Node<'a, 'a>, inherited: &Variables<'a>) -> Result<Declarations<'a>> {
+        let rules = self.rules.iter().filter(|rule| rule.selector.matches(&Element(node)));
         let own = css::declarations(node.attribute("style").unwrap_or_default());
         let mut stated: Vec<_> = rules.flat_map(|rule| rule.declarations.iter().copied()).chain(own).collect();
         stated.sort_by_key(|declaration| declaration.important);
-        for declaration in stated {
-            match declaration.name {
-                "font" => found.add_font(declaration.value),
-                name => found.all.push((name, declaration.value)),
+        let variables = self.values.define(inherited, &stated)?;
+
+        let mut found = Declarations { all: Vec::new(), plain: 0, attributes: 0, variables };
+        for attribute in node.attributes().filter(|it| it.namespace().is_none()) {
+            let value = self.values.of_attribute(attribute.name(), attribute.value(), &found.variables)?;
+            found.all.extend(value.map(|value| (attribute.name(), value)));
+        }
+        let mut of_css = Vec::new();
+        for declaration in stated.iter().filter(|declaration| !declaration.name.starts_with("--")) {
+            let Some((name, value)) = self.values.of_css(node, declaration, &found.variables)? else { continue };
+            match find_geometry(node, name, value) {
+                // The renderer reads these only as attributes.
+                Some(value) => {
+                    found.all.retain(|(known, _)| *known != name);
+                    found.all.push((name, value));
+                }
+                None => of_css.push((name, value)),
             }
         }
-        found
+        found.plain = found.all.len();
+        let of_xml = node.attributes().filter(|it| it.namespace() == Some(NS_XML_URI));
+        found.all.extend(of_xml.map(|it| (it.name(), it.value())));
+        found.attributes = found.all.len();
+        for (name, value) in of_css {
+            if name == "font" { found.add_font(value) } else { found.all.push((name, value)) }
+        }
+
+        match found.get("transform-box").filter(|it| *it != "view-box" && found.get("transform").is_some()) {
+            Some(reference) => Err(Error::unsupported_css(&format!("transform-box: {reference}"))),
+            None => Ok(found),
+        }
     }
 }
 
@@ -78,6 +111,10 @@ impl<'a> Declarations<'a> {
 
     pub fn all(&self) -> &[(&'a str, &'a str)] {
         &self.all
+    }
+
+    pub fn attributes(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        self.all[..self.plain].iter().copied()
     }
 
     pub fn of_css(&self) -> &[(&'a str, &'a str)] {
@@ -119,7 +156,8 @@ impl simplecss::Element for Element<'_> {
     }
 
     fn attribute_matches(&self, name: &str, operator: AttributeOperator<'_>) -> bool {
-        self.0.attribute(name).is_some_and(|value| operator.matches(value))
+        let is_root = name == ROOT_ATTRIBUTE && self.0.parent_element().is_none();
+        is_root || self.0.attribute(name).is_some_and(|value| operator.matches(value))
     }
 
     fn pseudo_class_matches(&self, class: PseudoClass<'_>) -> bool {

@@ -146,7 +146,8 @@ impl<'a> Reader<'_, 'a> {
             if child.is_text() {
                 self.add_text(child.text().unwrap_or_default(), span)?;
             } else if is_svg_element(child) && matches!(child.tag_name().name(), "tspan" | "a" | "textPath" | "tref") {
-                let declarations = self.source.cascade.declarations(child);
+                let declarations =
+                    self.source.cascade.declarations(child, &self.content.spans[span].style.variables)?;
                 let style = self.content.spans[span].style.of_child(child, &declarations);
                 self.read_span(child, &declarations, style, Some(span), depth + 1)?;
             }

@@ -23,6 +23,8 @@ const REGIONS: [&str; 5] = ["sc", "tc", "hk", "jp", "kr"];
 
 pub struct Fonts {
     faces: Vec<Face>,
+    /// That of text without a `lang`.
+    pub language: Option<String>,
     pub contexts: Mutex<(FontContext, LayoutContext<()>)>,
 }
 
@@ -51,7 +53,7 @@ pub struct Metrics {
 }
 
 impl Fonts {
-    pub fn new(files: Vec<Vec<u8>>) -> Result<Self> {
+    pub fn new(files: Vec<Vec<u8>>, language: Option<String>) -> Result<Self> {
         let mut context = FontContext::default();
         let mut faces = Vec::new();
         for (index, file) in files.into_iter().enumerate() {
@@ -69,7 +71,7 @@ impl Fonts {
             }
             faces[known..].sort_by_key(|face| face.data.index);
         }
-        Ok(Self { faces, contexts: Mutex::new((context, LayoutContext::new())) })
+        Ok(Self { faces, language, contexts: Mutex::new((context, LayoutContext::new())) })
     }
 
     /// All faces: those of the named families, then those of the default, then the others as they are listed.

@@ -29,7 +29,7 @@ pub enum Drawing {
 
 /// The PNG files of glyphs.
 #[derive(Default)]
-pub struct Bitmaps(Vec<Vec<u8>>);
+pub struct Bitmaps(pub Vec<Vec<u8>>);
 
 impl Bitmaps {
     pub fn get(&self, href: &str) -> Option<&[u8]> {

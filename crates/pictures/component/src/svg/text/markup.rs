@@ -25,10 +25,10 @@ impl Tag<'_, '_> {
     /// Leaves the tag open for more attributes. `overrides` are declarations that win.
     pub fn begin(&self, name: &str, overrides: &[(&str, &str)], xml: &mut String) {
         xml.extend(["<", name]);
-        for own in self.node.attributes().filter(|it| it.namespace().is_none()) {
-            let is_replaced = own.name() == "d" && self.node.has_tag_name("text");
-            if !is_replaced && !matches!(own.name(), "id" | "href" | "style" | "class") {
-                attribute(own.name(), own.value(), xml);
+        for (name, value) in self.declarations.attributes() {
+            let is_replaced = name == "d" && self.node.has_tag_name("text");
+            if !is_replaced && !matches!(name, "id" | "href" | "style" | "class") {
+                attribute(name, value, xml);
             }
         }
         self.id.inspect(|id| attribute("id", id, xml));

@@ -6,7 +6,7 @@ use parley::{FontFeature, FontStyle, FontWeight, FontWidth, LineHeight};
 use resvg::usvg::roxmltree::Node;
 use svgtypes::{Length, LengthUnit, ViewBox};
 
-use super::cascade::Declarations;
+use super::{cascade::Declarations, values::Variables};
 use crate::error::{Error, Result};
 
 /// That of browsers.
@@ -64,6 +64,7 @@ pub struct Style<'a> {
     values: BTreeMap<&'a str, &'a str>,
     /// The values that cannot be drawn. They matter only if they reach text.
     refused: BTreeMap<&'a str, &'a str>,
+    pub variables: Variables<'a>,
     pub size: f32,
     root_size: f32,
     pub weight: f32,
@@ -83,6 +84,7 @@ impl Default for Style<'_> {
         Self {
             values: BTreeMap::new(),
             refused: BTreeMap::new(),
+            variables: Variables::default(),
             size: DEFAULT_FONT_SIZE,
             root_size: DEFAULT_FONT_SIZE,
             weight: 400.0,
@@ -97,8 +99,12 @@ impl Default for Style<'_> {
 }
 
 impl<'a> Style<'a> {
+    pub fn with_language(language: Option<&'a str>) -> Self {
+        Self { values: language.map(|language| ("lang", language)).into_iter().collect(), ..Self::default() }
+    }
+
     pub fn of_child(&self, node: Node<'a, 'a>, declarations: &Declarations<'a>) -> Self {
-        let mut style = self.clone();
+        let mut style = Self { variables: declarations.variables.clone(), ..self.clone() };
         // Other lengths depend on the size.
         let names = KEPT.split_whitespace().chain(RESTRICTED.map(|(name, _)| name));
         for name in ["font-size"].into_iter().chain(names) {
