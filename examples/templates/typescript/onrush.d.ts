@@ -440,8 +440,10 @@ interface DatabaseError extends OnrushError {
 interface ImagesBinding {
   input(source: ImageSource): ImageTransformer;
   info(source: ImageSource): Promise<ImageInfo>;
-  /** Escapes its values. Other such templates and lists of them nest, and pictures become `data:` URLs. */
+  /** Escapes its values. Other such templates and lists of them nest, and pictures become URLs. */
   svg(strings: TemplateStringsArray, ...values: SvgValue[]): SvgMarkup;
+  /** A QR code with its white margin. */
+  qr(text: string | URL): ImageTransformer;
 }
 
 type ImageSource = ReadableStream | Blob | ArrayBuffer | ArrayBufferView | SvgMarkup | string;
@@ -466,16 +468,23 @@ interface ImageTransformer {
   output(options: ImageOutputOptions): Promise<ImageTransformationResult>;
 }
 
+/** With `box-center`, the default, a crop has the point as central as it can. `remainder` is as `object-position`. */
+interface ImagePoint {
+  x?: number;
+  y?: number;
+  mode?: "box-center" | "remainder";
+}
+
 interface ImageTransform {
   width?: number;
   height?: number;
   /** `scale-down`, the default, and `crop` never enlarge. */
   fit?: "scale-down" | "contain" | "cover" | "crop" | "pad" | "squeeze";
   /** What a crop keeps. `x` and `y` are from 0 to 1. */
-  gravity?: "auto" | "center" | "left" | "right" | "top" | "bottom" | { x?: number; y?: number };
+  gravity?: "auto" | "center" | "left" | "right" | "top" | "bottom" | ImagePoint;
   rotate?: 0 | 90 | 180 | 270;
   flip?: "h" | "v" | "hv";
-  trim?: { top?: number; right?: number; bottom?: number; left?: number };
+  trim?: { top?: number; right?: number; bottom?: number; left?: number; width?: number; height?: number };
   /** A CSS colour, for padding and beneath transparent pixels. */
   background?: string;
   blur?: number;
@@ -492,7 +501,7 @@ interface ImageOutputOptions {
 
 /** Its content can be read once. */
 interface ImageTransformationResult {
-  response(): Response;
+  response(options?: { headers?: HeadersInit }): Response;
   image(): ReadableStream<Uint8Array>;
   contentType(): string;
 }

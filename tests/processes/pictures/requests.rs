@@ -1,5 +1,7 @@
 //! What loaders, browsers, crawlers and scripts ask for, and bad input.
 
+use std::fs;
+
 use futures::{StreamExt as _, stream};
 use onrush_tests::{cluster::TIMEOUT, wait};
 use reqwest::Method;
@@ -18,9 +20,11 @@ async fn urls_and_the_binding_give_the_nearest_allowed_picture_or_a_typed_refusa
     check_conditions_and_ranges(&site).await;
     check_binding(&site).await;
     check_cards(&site).await;
+    check_posters(&site).await;
     check_embedded_svg(&site).await;
     check_bad_sources(&site).await;
     check_many_widths(&site).await;
+    check_private_fonts(&site).await;
     check_deploys(&site).await;
 }
 
@@ -30,7 +34,7 @@ async fn the_binding_is_the_same_on_v8() {
         return;
     }
     let site = Site::start(1, 1).await;
-    let manifest = std::fs::read_to_string(site.cluster.root().join("site/onrush.toml")).unwrap();
+    let manifest = fs::read_to_string(site.cluster.root().join("site/onrush.toml")).unwrap();
     site.write("onrush.toml", manifest.replace("[function.web]", "[function.web]\nengine = 'v8'"));
     let deployed = site.up().await;
     if deployed.stderr.contains("lacks namespaces") {
@@ -39,6 +43,7 @@ async fn the_binding_is_the_same_on_v8() {
     deployed.success();
     check_binding(&site).await;
     check_cards(&site).await;
+    check_posters(&site).await;
 }
 
 async fn check_loaders(site: &Site) {
@@ -194,6 +199,33 @@ async fn check_cards(site: &Site) {
     site.transform(outside, "[]", "{}").await.assert_refused(422, "external_reference", "");
 }
 
+async fn check_posters(site: &Site) {
+    let files = || fs::read_dir(site.cluster.members[0].dir().join("pictures/results")).unwrap().count();
+    let poster = async |photo: Vec<u8>| send(site.request(0, Method::POST, "/poster").body(photo)).await;
+    let (results, stored) = (site.results().await, files());
+    let photo = [sample(), b"of one visitor".to_vec()].concat();
+    let first = poster(photo.clone()).await.success();
+    assert_eq!(first.header("cache-control"), "private");
+    assert_eq!((site.results().await - results, files() - stored), (1, 1), "one call, and no master");
+    assert_eq!(first.png_size(), (300, 400));
+
+    poster(b"no photo".to_vec()).await.assert_refused(415, "not_a_picture", "");
+    // Too large to be held by the script.
+    assert_eq!(poster([photo, vec![0; 7 << 20]].concat()).await.png_size(), (300, 400));
+}
+
+async fn check_private_fonts(site: &Site) {
+    site.write("fonts/own.ttf", super::repository_file("examples/image-service/font/watermark.ttf"));
+    let manifest = fs::read_to_string(site.cluster.root().join("site/onrush.toml")).unwrap();
+    site.write("onrush.toml", manifest.replace(r#"["/fonts/a font.ttf"]"#, r#"["fonts/own.ttf"], language = "de""#));
+    site.up().await.success();
+    send(site.request(0, Method::GET, "/card/card?title=Private")).await.success();
+    for path in ["/fonts/own.ttf", "/%01fonts%01own.ttf", "/%2501fonts%2501own.ttf"] {
+        assert_eq!(send(site.request(0, Method::GET, path)).await.status, 404, "{path}");
+    }
+    site.write("onrush.toml", manifest);
+}
+
 async fn check_bad_sources(site: &Site) {
     let mut huge = sample();
     let frame_header = huge.windows(4).position(|bytes| matches!(bytes, [0xff, 0xc0 | 0xc2, 0, 17])).unwrap();
@@ -228,6 +260,9 @@ async fn check_many_widths(site: &Site) {
     stream::iter(widths).buffer_unordered(32).count().await;
     let made = site.results().await - results;
     assert!((64..=64 + 14).contains(&made), "{made} results");
+    let photo = send(site.request(0, Method::GET, "/photos/small")).await.success().body;
+    let banner = site.transform(photo, r#"[{"width": 140, "height": 17, "fit": "cover"}]"#, r#"{"format": "png"}"#);
+    assert_eq!(banner.await.png_size(), (140, 17), "the sizes of code are never rounded");
 }
 
 async fn check_deploys(site: &Site) {

@@ -38,6 +38,14 @@ async function route(request, env, ctx) {
         <image href="${request.body}" width="240" height="240"/></svg>`;
       return (await input(document).output()).response();
     }
+    case "POST poster": {
+      const { input, svg, qr } = env.IMAGES;
+      const document = svg`<svg xmlns="http://www.w3.org/2000/svg" width="300" height="400">
+        <image href="${input(request.body).transform({ width: 200, height: 200, fit: "cover" })}" x="50" y="20"/>
+        <text x="50" y="260">${crypto.randomUUID()}</text>
+        <image href="${qr(request.url)}" x="180" y="280" width="100" height="100"/></svg>`;
+      return (await input(document).output()).response({ headers: { "cache-control": "private" } });
+    }
     case "GET photos":
       return photo(env, id, { "cache-control": "public, max-age=3600", "cache-tag": `photo-${id}` });
     case "GET secret":

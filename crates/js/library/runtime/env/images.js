@@ -1,8 +1,9 @@
 // Pictures, in the shape of Workers' binding `IMAGES`, and a template for SVG.
 
 import { Blob } from "../../web/blob.js";
-import { Response } from "../../web/fetch.js";
+import { Headers, Response } from "../../web/fetch.js";
 import { ReadableStream } from "../../web/streams.js";
+import { URL } from "../../web/url.js";
 import { isBytes, readOptions, unsupportedError } from "./input.js";
 import { request } from "./platform.js";
 
@@ -20,12 +21,17 @@ const UNSUPPORTED = Object.fromEntries(
 
 const EMBEDDED_FORMAT = "format=auto,quality=90,anim=false";
 
+const CARD_TYPE = "application/vnd.onrush.card";
+
+/** For the pictures of a card, which are held in memory. Larger ones are streamed to the node beforehand. */
+const MAX_CARD_BYTES = 12 << 20;
+
 /** Markup characters, and those that XML forbids. */
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is removed
 const UNSAFE_CHARACTERS = /[&<>"'\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]/g;
 
 export function createImages() {
-  return { input, info, svg };
+  return { input, info, svg, qr };
 }
 
 /**
@@ -34,6 +40,7 @@ export function createImages() {
  */
 function input(source, options) {
   readOptions(options, [], { encoding: "decode the text first" });
+  if (source instanceof Transformer) return source;
   const isSource = typeof source === "string" || source instanceof Svg || isBinary(source);
   if (!isSource) throw new TypeError("invalid picture: expected a stream, a Blob, bytes, or SVG");
   return new Transformer(/** @type {BodyInit | Svg} */ (source), []);
@@ -45,6 +52,15 @@ function input(source, options) {
  */
 async function info(source, options) {
   return (await send(input(source, options), ["info"])).json();
+}
+
+/**
+ * The picture of a QR code.
+ * @param {unknown} text
+ */
+function qr(text) {
+  if (typeof text !== "string" && !(text instanceof URL)) throw new TypeError("invalid QR code: expected a text");
+  return new Transformer(async () => (await request("POST", "pictures/qr", { body: String(text) })).blob(), []);
 }
 
 /**
@@ -105,26 +121,80 @@ class Svg {
   }
 }
 
+/**
+ * A line of JSON with the markup, and the files of the pictures.
+ * @param {SvgPart[]} parts
+ * @returns {Promise<any>}
+ */
+async function toCard(parts) {
+  const transformers = [...new Set(parts)].filter((part) => part instanceof Transformer);
+  const found = await Promise.all(transformers.map((it) => toCardPicture(it, MAX_CARD_BYTES / transformers.length)));
+  const pictures = found.filter((picture) => typeof picture !== "string");
+  const markup = parts.map((part) => {
+    const picture = typeof part === "string" ? part.toWellFormed() : found[transformers.indexOf(part)];
+    return typeof picture === "string" ? picture : pictures.indexOf(picture);
+  });
+  const described = pictures.map(({ file, transforms }) => ({ length: file.size, transforms }));
+  return new Blob([`${JSON.stringify({ markup, pictures: described })}\n`, ...pictures.map(({ file }) => file)]);
+}
+
+/**
+ * A blob if the content fits, or else a stream of all of it.
+ * @param {any} content
+ * @param {number} maxBytes
+ * @returns {Promise<any>}
+ */
+async function readUpTo(content, maxBytes) {
+  if (content instanceof Blob) return content;
+  if (!(content instanceof ReadableStream)) return new Blob([content]);
+  /** @type {any} */
+  const reader = content.getReader();
+  const chunks = [];
+  for (let bytes = 0; bytes <= maxBytes; ) {
+    const { done, value } = await reader.read();
+    if (done) return new Blob(chunks);
+    chunks.push(value);
+    bytes += value.byteLength;
+  }
+  return new ReadableStream({
+    async pull(controller) {
+      const { done, value } = chunks.length > 0 ? { done: false, value: chunks.shift() } : await reader.read();
+      if (done) controller.close();
+      else controller.enqueue(value);
+    },
+  });
+}
+
 /** @type {(transformer: Transformer, lists: string[]) => Promise<globalThis.Response>} */
 let send;
 /** @type {(transformer: Transformer) => Promise<string>} */
 let embed;
+/**
+ * Its source and transforms, or a `data:` URL if the source is too large.
+ * @type {(transformer: Transformer, maxBytes: number) => Promise<{file: Blob, transforms: string} | string>}
+ */
+let toCardPicture;
 
 /** A source and its transforms. Nothing is sent before `output`. */
 class Transformer {
   #source;
   #transforms;
   /**
-   * Kept, because a stream can be read only once, and a document may show it twice.
-   * @type {Promise<string> | undefined}
+   * This and `#dataUrl` are kept, because a stream can be read only once, and several documents may show it.
+   * @type {Promise<BodyInit> | undefined}
    */
+  #content;
+  /** @type {Promise<string> | undefined} */
   #dataUrl;
 
   static {
     send = async (transformer, lists) => {
       const source = transformer.#source;
-      const body = source instanceof Svg ? await source.text() : source;
-      return request("POST", `pictures/${[...transformer.#transforms, ...lists].join("/")}`, { body });
+      const path = `pictures/${[...transformer.#transforms, ...lists].join("/")}`;
+      if (source instanceof Svg && lists[0] !== "info" && partsOf(source).some((part) => typeof part !== "string")) {
+        return request("POST", path, { headers: { "content-type": CARD_TYPE }, body: await toCard(partsOf(source)) });
+      }
+      return request("POST", path, { body: await (transformer.#content ?? transformer.#read()) });
     };
     embed = (transformer) => {
       // Without a transform, the node bounds the size of a photo, and keeps an SVG as it is.
@@ -132,15 +202,28 @@ class Transformer {
       transformer.#dataUrl ??= send(transformer, [options]).then(toDataUrl);
       return transformer.#dataUrl;
     };
+    toCardPicture = async (transformer, maxBytes) => {
+      if (transformer.#dataUrl) return transformer.#dataUrl;
+      transformer.#content ??= transformer.#read().then((content) => readUpTo(content, maxBytes));
+      const file = await transformer.#content;
+      const fits = file instanceof Blob && file.size <= maxBytes;
+      return fits ? { file, transforms: transformer.#transforms.join("/") } : embed(transformer);
+    };
   }
 
   /**
-   * @param {BodyInit | Svg} source
+   * @param {BodyInit | Svg | (() => Promise<BodyInit>)} source
    * @param {string[]} transforms
    */
   constructor(source, transforms) {
     this.#source = source;
     this.#transforms = transforms;
+  }
+
+  /** @returns {Promise<BodyInit>} */
+  async #read() {
+    const source = this.#source;
+    return source instanceof Svg ? source.text() : typeof source === "function" ? source() : source;
   }
 
   /** @param {Options} options */
@@ -157,10 +240,19 @@ class Transformer {
   async output(options) {
     const response = await send(this, [formatOptions(readOptions(options, OUTPUT_OPTIONS))]);
     const type = response.headers.get("content-type") ?? "";
-    const headers = { "content-type": type, etag: response.headers.get("etag") ?? "" };
     return {
-      response: () => new Response(response.body, { headers }),
-      image: () => response.body,
+      /** @param {Options} [options] */
+      response(options) {
+        const headers = new Headers(/** @type {HeadersInit} */ (readOptions(options, ["headers"]).headers));
+        headers.set("content-type", type);
+        if (!headers.has("etag")) headers.set("etag", response.headers.get("etag") ?? "");
+        return new Response(response.body, { headers });
+      },
+      /** @param {Options} [options] */
+      image(options) {
+        readOptions(options, [], { encoding: "read the bytes of response(), and call toBase64() on them" });
+        return response.body;
+      },
       contentType: () => type,
     };
   }
@@ -177,23 +269,23 @@ async function toDataUrl(response) {
  * @param {Options} options
  */
 function formatOptions(options) {
-  return Object.entries(options)
-    .map(([name, value]) => `${name}=${encodeURIComponent(formatValue(name, value))}`)
-    .join(",");
+  const pairs = Object.entries(options).flatMap(([name, value]) => listFields(name, value));
+  return pairs.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join(",");
 }
 
 /**
  * @param {string} name
  * @param {unknown} value
+ * @returns {[string, unknown][]}
  */
-function formatValue(name, value) {
-  if (typeof value !== "object") return String(value);
+function listFields(name, value) {
+  if (typeof value !== "object") return [[name, value]];
   const fields = /** @type {Options} */ (value);
   if (name === "gravity") {
-    const { x = 0.5, y = 0.5 } = readOptions(fields, ["x", "y", "mode"]);
-    return `${x}x${y}`;
+    const { x = 0.5, y = 0.5, mode = "box-center" } = readOptions(fields, ["x", "y", "mode"]);
+    return Object.entries({ gravity: `${x}x${y}`, "gravity.mode": mode });
   }
   if (name !== "trim") throw new TypeError(`invalid ${name}: expected a number or a string`);
-  const { top = 0, right = 0, bottom = 0, left = 0 } = readOptions(fields, ["top", "right", "bottom", "left"]);
-  return `${top};${right};${bottom};${left}`;
+  const edges = readOptions(fields, ["top", "right", "bottom", "left", "width", "height"]);
+  return Object.entries(edges).map(([edge, pixels]) => [`trim.${edge}`, pixels]);
 }

@@ -83,7 +83,7 @@ export async function discard(response) {
   return null;
 }
 
-/** @param {Pick<Response, "status" | "headers" | "text">} response */
+/** @param {Pick<Response, "status" | "text"> & {headers: Pick<Headers, "get">}} response */
 export async function readError(response) {
   return parseError(response.status, await response.text(), response.headers.get("retry-after"));
 }
