@@ -81,6 +81,7 @@ def use_in_browser(node: Node, screenshots: Path | None) -> None:
         author.get_by_label("Photo").set_input_files(EXAMPLE / "sample.jpg")
         author.get_by_role("button", name="Publish").click()
         expect(author.get_by_role("heading", level=1)).to_have_text(title)
+        author.get_by_alt_text("The poster with").scroll_into_view_if_needed()
         author.wait_for_load_state()
         check_screens(author, "page", screenshots)
         assert author.get_by_alt_text("The preview").evaluate("image => image.naturalWidth") == 1200
@@ -96,7 +97,16 @@ def use_in_browser(node: Node, screenshots: Path | None) -> None:
         check_screens(author, "gone", screenshots)
 
 
-def publish(client: Client) -> tuple[str, str]:
+def check_draw(node: Node) -> None:
+    """A visitor keeps the first result. With a chance of a fifth, new draws would agree in 3 % of the runs."""
+    client = Client(node)
+    for visitor in range(4):
+        cookie = f"visitor={visitor:036x}"
+        pages = [client.expect(200, "GET", f"/p/{publish(client, cookie=cookie)[0]}").body for _ in range(4)]
+        assert len({b"has won a prize" in page for page in pages}) == 1
+
+
+def publish(client: Client, **headers: str) -> tuple[str, str]:
     """Returns the id and the key of a poster whose photo the cluster has never seen."""
     sample = (EXAMPLE / "sample.jpg").read_bytes()
     # A coarser first step of its quantisation changes the pixels.
@@ -111,7 +121,7 @@ def publish(client: Client) -> tuple[str, str]:
     client.connection.close()
     path = f"/api/posters/{upload['id']}"
     client.expect(403, "PUT", path, b"Not mine", x_poster_key="other")
-    client.expect(201, "PUT", path, b"Midsummer in the meadow", x_poster_key=upload["key"])
+    client.expect(201, "PUT", path, b"Midsummer in the meadow", x_poster_key=upload["key"], **headers)
     return upload["id"], upload["key"]
 
 
@@ -157,7 +167,8 @@ def send_crowd(nodes: list[Node], visitors: int) -> None:
         seen = set().union(*pool.map(use_connection, range(CONNECTIONS)))
     decodes = count_decodes(nodes) - before
     print(f"{visitors} visitors got {len(seen)} different responses in {time.monotonic() - started:.1f} s: {decodes}")
-    assert (decodes["original"], decodes["svg"]) == (1, 1), decodes
+    # For the first width, for all later ones, and within the card.
+    assert decodes["original"] <= 3 and decodes["svg"] == 1, decodes
 
     photo = f"/p/{poster}/photo.jpg"
     assert SECRET not in Client(nodes[0]).expect(200, "GET", photo).body
@@ -179,6 +190,7 @@ def main() -> None:
         nodes[0].run("up", "-f", str(EXAMPLE))
         use_in_browser(nodes[0], arguments.screenshots)
         send_crowd(nodes, arguments.visitors)
+        check_draw(nodes[1])
 
 
 if __name__ == "__main__":

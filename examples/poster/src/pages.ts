@@ -1,6 +1,6 @@
 // The pages that are not static files.
 
-import { CARD } from "./card.ts";
+import { CARD, POSTER } from "./card.ts";
 import type { Poster } from "./posters.ts";
 
 /** Those of onrush.toml. */
@@ -28,6 +28,15 @@ export function posterPage(poster: Poster, origin: string): Response {
         width="${poster.width}" height="${poster.height}" alt="The photo of this poster">
       <h1 dir="auto">${title}</h1>
       <section class="share">
+        <img class="poster" src="${path}/poster.jpg" width="${POSTER.width}" height="${POSTER.height}"
+          alt="The poster with its QR code" loading="lazy">
+        <div>
+          <h2>${poster.hasWon ? "This poster has won a prize" : "No prize this time"}</h2>
+          <p>Save the poster, and send it to your friends. Its QR code leads to this page.</p>
+          <p class="actions"><a class="button" href="${path}/poster.jpg" download>Save the poster</a></p>
+        </div>
+      </section>
+      <section class="share">
         <img src="${path}/card.jpg" width="${CARD.width}" height="${CARD.height}" alt="The preview of the link">
         <div>
           <h2>Share it</h2>
@@ -47,6 +56,17 @@ export function missingPage(): Response {
       <p>Its author has deleted it, or the link is incomplete.</p>
       <p><a class="button" href="/">Make your own</a></p>`;
   return page(404, "<title>This poster is gone</title>", body);
+}
+
+/** The gateways send `public/503.html` if the call itself is refused. */
+export function busyPage(seconds: number): Response {
+  const head = `<title>Many people are here</title><meta http-equiv="refresh" content="${seconds}">`;
+  const body = `<h1>Many people are here right now</h1>
+      <p>Nothing is lost. This page tries again in ${seconds} seconds.</p>`;
+  const response = page(429, head, body);
+  response.headers.set("retry-after", String(seconds));
+  response.headers.set("cache-control", "no-store");
+  return response;
 }
 
 function page(status: number, head: string, body: string): Response {

@@ -2,6 +2,8 @@
 
 // Makes and deletes posters. Only their author has the key, and the id is a hash of it.
 
+import { draw, visitorCookie, visitorOf } from "./draw.ts";
+
 /** What onrush.toml lists, in upper case. */
 export interface Env {
   POSTERS: KVNamespace;
@@ -14,24 +16,25 @@ export interface Poster {
   title: string;
   width: number;
   height: number;
+  hasWon: boolean;
 }
 
 const MAX_TITLE = 80;
 const MAX_SIDE = 1920;
 
 /** The photo goes straight into the store, without a call. */
-export async function startUpload(env: Env): Promise<Response> {
+export async function startUpload(request: Request, env: Env): Promise<Response> {
   const key = crypto.randomUUID();
   const id = await idOf(key);
   const limits = { once: true, expiresIn: 600, maxSize: "30MB", expirationTtl: 3600 };
   const { url } = await env.POSTERS_BUCKET.createSignedUrl(`uploads/${id}`, { method: "PUT", ...limits });
-  return Response.json({ id, key, url });
+  return Response.json({ id, key, url }, { headers: { "set-cookie": visitorCookie(request) } });
 }
 
 export async function publish(request: Request, env: Env, id: string): Promise<Response> {
   if (!(await isAuthor(request, id))) return refuse(403, "Only its author can publish a poster.");
   const title = (await request.text()).replace(/[\s\p{Cc}\uFFFE\uFFFF]+/gu, " ").trim();
-  if (!title || title.length > MAX_TITLE) return refuse(400, `Write a title of up to ${MAX_TITLE} characters.`);
+  if (!title || title.length > MAX_TITLE) return refuse(400, `Write a nickname or a title of up to ${MAX_TITLE} characters.`);
   const upload = await env.POSTERS_BUCKET.get(`uploads/${id}`);
   if (!upload) return refuse(404, "Upload a photo first.");
 
@@ -42,12 +45,14 @@ export async function publish(request: Request, env: Env, id: string): Promise<R
     photo = await (await fitted.output({ format: "image/jpeg", quality: 88 })).response().arrayBuffer();
   } catch (error) {
     const { status, message } = error as OnrushError;
-    if (status >= 400 && status < 500) return refuse(status, message);
+    if (status >= 400 && status < 500 && status !== 429) return refuse(status, message);
     throw error;
   }
   const { width, height } = await env.IMAGES.info(photo);
   await env.POSTERS_BUCKET.put(`photos/${id}`, photo);
-  await env.POSTERS.put(id, JSON.stringify({ id, title, width, height } satisfies Poster), { ifAbsent: true });
+  const visitor = visitorOf(request);
+  const poster: Poster = { id, title, width, height, hasWon: visitor !== undefined && (await draw(env, visitor)) };
+  await env.POSTERS.put(id, JSON.stringify(poster), { ifAbsent: true });
   await env.POSTERS_BUCKET.delete(`uploads/${id}`);
   return Response.json({ url: `/p/${id}` }, { status: 201 });
 }
