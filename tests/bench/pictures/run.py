@@ -8,6 +8,7 @@ import statistics
 import sys
 import tempfile
 import time
+import urllib.parse
 import urllib.request
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -25,6 +26,7 @@ from component_api import psnr, read  # noqa: E402
 
 WALLPAPERS = Path("/usr/share/backgrounds")
 FONT = Path("/usr/share/fonts/truetype/dejavu/DejaVuSans-Bold.ttf")
+NOTO_FONTS = ["opentype/noto/NotoSansCJK-Regular.ttc", "truetype/noto/NotoColorEmoji.ttf"]
 WIDTHS = (320, 480, 640, 960, 1200)
 QUALITY = 80
 # Results are written to disk after their response.
@@ -76,6 +78,16 @@ def render_with_libvips(card: bytes) -> list[bytes]:
     return [pyvips.Image.new_from_buffer(card, "").write_to_buffer(".jpg", Q=QUALITY, keep="none")]
 
 
+def make_poster_with_libvips(photo: bytes, nickname: str) -> list[bytes]:
+    """It has no QR codes, so it gets a square in its place."""
+    document = f"""<svg xmlns="http://www.w3.org/2000/svg" width="750" height="1334">
+      <rect width="750" height="1334" fill="white"/><rect x="500" y="1084" width="200" height="200"/>
+      <text x="50" y="800" font-size="56" font-family="Noto Sans CJK SC">{nickname}</text></svg>"""
+    square = pyvips.Image.thumbnail_buffer(photo, 650, height=650, crop="centre")
+    poster = pyvips.Image.new_from_buffer(document.encode(), "").flatten().insert(square, 50, 50)
+    return [poster.write_to_buffer(".jpg", Q=QUALITY, keep="none")]
+
+
 @dataclass
 class Site:
     nodes: list[Node]
@@ -92,6 +104,9 @@ class Site:
     def render(self, card: bytes) -> list[bytes]:
         return [self.fetch("/card", card)]
 
+    def draw(self, path: str, texts: Sequence[str], photo: bytes | None = None) -> list[bytes]:
+        return [self.fetch(f"{path}?text={urllib.parse.quote(text)}", photo) for text in texts]
+
     def processor_seconds(self) -> float:
         # The id that clock_getcpuclockid(3) returns.
         return sum(time.clock_gettime(~node.pid() << 3 | 2) for node in self.nodes)
@@ -106,11 +121,15 @@ class Site:
         return after - before - (self.processor_seconds() - after), files
 
 
-def compare(row: Row, ours: tuple[float, list[bytes]], work: Callable[[], list[bytes]], exact: Image.Image) -> None:
+def compare(
+    row: Row, ours: tuple[float, list[bytes]], work: Callable[[], list[bytes]], exact: Image.Image | None
+) -> None:
     started = time.process_time()
     theirs = work()
     row.libvips_seconds.append(time.process_time() - started)
     row.seconds.append(ours[0])
+    if exact is None:
+        return
     for file, other in zip(ours[1], theirs, strict=True):
         expected = exact.resize(read(file).size, Image.Resampling.LANCZOS)
         row.decibels.append(psnr(read(file), expected) - psnr(read(other), expected))
@@ -135,6 +154,20 @@ def run_round(site: Site, rows: dict[str, Row], photo: bytes, number: int) -> No
     ours = site.measure(partial(site.render, card))
     compare(rows.setdefault("a card", Row(1.2)), ours, partial(render_with_libvips, card), exact)
 
+    nickname = f"小明❤️ 的第 {number} 张海报"
+    ours = site.measure(partial(site.draw, "/noto", [nickname], photo + nickname.encode()))
+    theirs = partial(make_poster_with_libvips, photo, nickname)
+    # Only Onrush draws a QR code, so the files are not compared.
+    compare(rows.setdefault("a poster", Row(0.77)), ours, theirs, None)
+
+
+def compare_fonts(site: Site, rounds: int) -> None:
+    """One line of text with Noto's 30 MB of fonts, beside the same with a small font."""
+    lines = [[f"Visitor {number} of round {turn}" for number in range(30)] for turn in range(rounds)]
+    times = [[site.measure(partial(site.draw, path, texts))[0] for path in ("/noto", "/small")] for texts in lines]
+    large, small = (statistics.median(column) / 30 * 1000 for column in zip(*times, strict=True))
+    print(f"one line of text: {large:.1f} ms with Noto's fonts, {small:.1f} ms with a small one: {large / small:.2f}")
+
 
 def report(rows: dict[str, Row]) -> None:
     print("| work | Onrush, ms | libvips, ms | times its rate | bar | least PSNR beside it, dB | largest size |")
@@ -142,7 +175,8 @@ def report(rows: dict[str, Row]) -> None:
     for name, row in rows.items():
         times = " | ".join(f"{statistics.median(it) * 1000:.0f}" for it in (row.seconds, row.libvips_seconds))
         rate = statistics.median(theirs / ours for ours, theirs in zip(row.seconds, row.libvips_seconds, strict=True))
-        print(f"| {name} | {times} | {rate:.2f} | {row.bar} | {min(row.decibels):+.2f} | {max(row.sizes) - 1:+.1%} |")
+        files = f"{min(row.decibels):+.2f} | {max(row.sizes) - 1:+.1%}" if row.sizes else "|"
+        print(f"| {name} | {times} | {rate:.2f} | {row.bar} | {files} |")
 
 
 def main() -> None:
@@ -159,6 +193,8 @@ def main() -> None:
         public = shutil.copytree(HERE, Path(folder, "project")) / "public"
         public.mkdir()
         shutil.copy(FONT, public / "font.ttf")
+        for font in NOTO_FONTS:
+            shutil.copy(Path("/usr/share/fonts", font), public.parent)
         for number, photo in enumerate(rounds):
             for copy in range(4):
                 # What follows its end makes it a new source.
@@ -169,6 +205,7 @@ def main() -> None:
         for number, photo in enumerate(rounds):
             # The first round warms both up.
             run_round(Site(nodes), rows if number else {}, photo, number)
+        compare_fonts(Site(nodes), arguments.rounds)
     report(rows)
 
 
