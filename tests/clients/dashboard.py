@@ -391,6 +391,36 @@ def a_search_finds_an_old_traceback_and_shows_it_in_order(ui: Dashboard) -> None
 
 
 @test
+def an_earlier_period_of_a_log_has_every_line_once(ui: Dashboard) -> None:
+    ui.api.call_orders(200, "\n".join(f"row {number}" for number in range(700)))
+    ui.go("logs/orders")
+    ui.shows("row 699")
+    ui.field("With the text").fill("row ")
+    ui.press("Show lines")
+    ui.shows("the period has more")
+    first = ui.page.locator(".log span").all_inner_texts()
+    ui.page.get_by_role("link", name="Later lines").click()
+    ui.shows("row 699")
+    lines = first + ui.page.locator(".log span").all_inner_texts()
+    assert [line.split()[-1] for line in lines] == [str(number) for number in range(700)]
+
+
+@test
+def usage_and_failed_calls_are_shown_for_a_function(ui: Dashboard) -> None:
+    ui.api.call_orders(507, "full")
+    ui.go("functions/orders")
+    expect(ui.card("Slow and failed calls")).to_contain_text("POST /507 → 507")
+    ui.page.get_by_role("main").get_by_role("link", name="Usage").click()
+    ui.shows("Core-hours of the cluster")
+    with ui.page.expect_download() as download:
+        ui.press("Download CSV by function")
+    [titles, row] = [line.split(",") for line in Path(download.value.path()).read_text().splitlines()]
+    assert row[titles.index("function")] == "orders" and int(row[titles.index("failed")]) > 0, row
+    ui.page.get_by_role("link", name="A year").click()
+    expect(ui.card("By day")).to_contain_text("Day (UTC)")
+
+
+@test
 def dead_letters_are_redriven_and_purged(ui: Dashboard) -> None:
     calls = [ui.api.dead_letter(MARKUP) for _ in range(3)]
     for call in calls:
@@ -764,7 +794,7 @@ def every_screen_is_accessible_and_fits(ui: Dashboard) -> None:
     ui.api.send("PUT", "keys/photos/count", b"2")
     run = ui.api.send("GET", "namespaces/default/workflows/checkout/runs")["runs"][0]["id"]
     routes = ["", "functions", "functions/hello", "logs/orders", f"calls/{letter}", "queues", "workflows/checkout"]
-    routes += [f"runs/{run}", "stores", "stores/photos", "nodes", "try/hello", "deploy", "apps", "routes"]
+    routes += [f"runs/{run}", "stores", "stores/photos", "nodes", "try/hello", "deploy", "apps", "routes", "usage"]
     looks: list[tuple[Literal["light", "dark"], int]] = [("light", 1280), ("dark", 390)]
     if ui.screenshots:
         looks += [("dark", 1280), ("light", 390)]
