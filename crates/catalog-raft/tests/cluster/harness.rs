@@ -87,9 +87,11 @@ impl TestCluster {
         copy_directory(&source, &self.dir(to));
     }
 
-    /// Deletes a data directory. RocksDB's threads may close its files a moment after the node has stopped.
+    /// Deletes a data directory. Until RocksDB has closed, a moment after its node, it may delete files of a later copy.
     pub(crate) async fn wipe(&self, machine: usize) {
-        wait_for("the directory to be released", || async { std::fs::remove_dir_all(self.dir(machine)).ok() }).await;
+        let dir = self.dir(machine).canonicalize().unwrap();
+        wait_for("the files to be closed", || async { (!has_open_files(&dir)).then_some(()) }).await;
+        std::fs::remove_dir_all(dir).unwrap();
     }
 
     /// The machine of a node.
