@@ -87,6 +87,7 @@ class Styles(PixelCase):
     def test_other_css_is_refused_by_name(self):
         for name, content in [
             ("color-mix", square('fill="color-mix(in srgb, red, blue)"')),
+            ("foreignObject", "<switch><foreignObject>A long label</foreignObject><text>A l...</text></switch>"),
             ("calc", square('style="stroke-width: calc(1px + 2px)"')),
             ("circle", square('style="clip-path: circle(40%)"')),
             ("50%", square('style="transform: translate(50%)"')),

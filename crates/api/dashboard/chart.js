@@ -208,7 +208,8 @@ export function barChart(label, layers, startOf, end = "now") {
     return h("div", { title }, segments);
   });
   // Only the time of day fits below the bars.
-  const starts = [0, 1, 2, 3].map((quarter) => startOf((quarter * bars.length) / 4));
+  const count = [4, 3, 2, 1].find((ticks) => bars.length % ticks === 0 || bars.length > 24) ?? 1;
+  const starts = Array.from({ length: count }, (_, tick) => startOf((tick * bars.length) / count));
   const ticks = starts.map((start) => h("span", {}, start.split(" ").at(-1)));
   return [
     h("div", { class: bars.length > 100 ? "bars dense" : "bars", role: "img", "aria-label": label }, bars),

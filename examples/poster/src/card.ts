@@ -32,8 +32,9 @@ export function drawCard(env: Env, poster: Poster, photo: ReadableStream): Promi
       <image href="${input(photo).transform({ ...CARD, fit: "cover" })}" width="${width}" height="${height}"/>
       <linearGradient id="shade" x2="0" y2="1"><stop stop-opacity="0"/><stop offset="1" stop-opacity="0.85"/></linearGradient>
       <rect y="372" width="${width}" height="258" fill="url(#shade)"/>
-      <rect x="64" y="460" width="96" height="10" rx="5" fill="#ffc53d"/>
-      <text x="64" y="566" font-size="84" fill="white" style="inline-size: 1072px" data-max-lines="1">${poster.title}</text>
+      <rect x="552" y="460" width="96" height="10" rx="5" fill="#ffc53d"/>
+      <text x="600" y="566" text-anchor="middle" font-size="84" fill="white" data-max-lines="1"
+        style="inline-size: 1072px; unicode-bidi: plaintext">${poster.title}</text>
     </svg>`,
   );
 }

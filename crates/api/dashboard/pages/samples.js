@@ -30,7 +30,7 @@ function phasesOf({ duration_ms, queued_ms, steps, further_steps, further_steps_
   let reachedMs = queued_ms;
   const addCode = (/** @type {number} */ untilMs) => {
     const ms = untilMs - reachedMs;
-    if (ms >= duration_ms / 100) phases.push({ name: "code", detail: "computing or a timer", startMs: reachedMs, ms });
+    if (ms >= duration_ms / 100) phases.push({ name: "code", detail: "computing, a timer, or reading a body", startMs: reachedMs, ms });
   };
   if (queued_ms >= duration_ms / 100) {
     phases.push({ name: "queue", detail: "waiting for its turn to run", startMs: 0, ms: queued_ms });
@@ -48,12 +48,22 @@ function phasesOf({ duration_ms, queued_ms, steps, further_steps, further_steps_
   return phases;
 }
 
+/** @param {CallSample} call */
+const outcomeOf = ({ outcome }) => (outcome === "cancelled" ? "its client left" : outcome);
+
+/** @param {CallSample} call */
+const sumSteps = ({ steps }) =>
+  [...Map.groupBy(steps, ({ kind, detail, outcome }) => `${kind} ${detail} → ${outcome}`)]
+    .map(([name, same]) => `${same.length} × ${name}`)
+    .join("; ");
+
 /** @param {string} name @param {CallSample} call @param {boolean} open */
 const sample = (name, call, open) =>
   h(
     "details",
     { open },
-    h("summary", {}, h("b", {}, duration(call.duration_ms)), ` ${call.method} ${call.path} → ${call.outcome}`),
+    h("summary", {}, h("b", {}, duration(call.duration_ms)), ` ${call.method} ${call.path} → ${outcomeOf(call)}`),
+    call.steps.length > 3 && hint(sumSteps(call)),
     waterfall(phasesOf(call), call.duration_ms),
     h(
       "p",

@@ -4,7 +4,7 @@ import { action, navigate } from "../actions.js";
 import { check, get, search, send } from "../api.js";
 import { barChart, callLayers, marked, sum } from "../chart.js";
 import { h } from "../dom.js";
-import { bytes, chosenNamespace, duration, functionOf, number, parseName, percent, time } from "../format.js";
+import { bytes, chosenNamespace, duration, functionOf, parseName, percent, time } from "../format.js";
 import { HOUR_MS, periodForm, periodQuery, readPeriod } from "../period.js";
 import { buttonLink, card, facts, functionLink, heading, hint, loaded, panel, table } from "../widgets.js";
 
@@ -12,6 +12,8 @@ const DAY_MS = 24 * HOUR_MS;
 /** Longer periods have a bar for each day, and so have those whose hours are no longer kept. */
 const MAX_HOURLY_MS = 4 * DAY_MS;
 const HOURS_KEPT_MS = 14 * DAY_MS;
+const PERIOD = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
+const HOURS = new Intl.NumberFormat("en-GB", { maximumSignificantDigits: 4 });
 const SHOWN_FUNCTIONS = 200;
 
 /** @param {PageContext} context */
@@ -87,7 +89,7 @@ function overTime({ since_ms, until_ms, rows, core_hours_present, core_hours_use
     unit === "hour" ? time(ms).slice(0, -3) : new Date(ms).toISOString().slice(0, 10);
   const startOf = (/** @type {number} */ index) => name(firstMs + Math.floor(index) * stepMs);
   const chart = (/** @type {string} */ title, /** @type {Layer[]} */ layers) => [
-    h("h3", {}, title),
+    h("h3", {}, layers.length > 1 ? `${title}: succeeded in blue, refused in yellow, failed in red` : title),
     barChart(`${title} by ${unit}`, layers, startOf, name(until_ms).split(" ").at(-1)),
   ];
   const start = { title: unit === "hour" ? "Hour" : "Day (UTC)", cell: startCell(name) };
@@ -98,12 +100,13 @@ function overTime({ since_ms, until_ms, rows, core_hours_present, core_hours_use
       Refused: marked(sum(series("refused")), "warn"),
       "Processor time": duration(sum(series("cpu_seconds")) * 1000),
       Sent: bytes(sum(series("bytes_sent"))),
-      "Core-hours of the cluster": core_hours_present != null && number(core_hours_present),
+      "Core-hours of the cluster": core_hours_present != null && HOURS.format(core_hours_present),
       "Used of these":
-        core_hours_present && `${number(core_hours_used)} (${percent((core_hours_used ?? 0) / core_hours_present)})`,
+        core_hours_present &&
+        `${HOURS.format(core_hours_used ?? 0)} (${percent((core_hours_used ?? 0) / core_hours_present)})`,
     }),
     hint(
-      `From ${time(since_ms)} until ${time(until_ms)}. Refused counts what was turned away, by a filter or for lack ` +
+      `From ${PERIOD.format(since_ms)} until ${PERIOD.format(until_ms)}. Refused counts what was turned away, by a filter or for lack ` +
         "of capacity. A core-hour is one processor core for one hour: multiply by your price to get the cost.",
     ),
     chart("Calls", callLayers(series("calls"), series("failed"), series("refused"))),

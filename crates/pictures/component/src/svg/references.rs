@@ -6,8 +6,6 @@ use super::parts::Parts;
 use crate::error::{Error, Result};
 
 pub fn check(document: &Document<'_>, parts: &Parts) -> Result<()> {
-    // In a `switch`, the next element takes its place.
-    let has_fallback = |node: Node<'_, '_>| node.parent().is_some_and(|parent| parent.has_tag_name("switch"));
     if document.descendants().any(|node| node.has_tag_name("foreignObject") && !has_fallback(node)) {
         return Err(Error::foreign_object());
     }
@@ -15,6 +13,16 @@ pub fn check(document: &Document<'_>, parts: &Parts) -> Result<()> {
         Some(target) => Err(Error::external_reference(target)),
         None => Ok(()),
     }
+}
+
+/// In a `switch`, the next element takes the place of HTML. Some editors put only the start of a text there.
+fn has_fallback(html: Node<'_, '_>) -> bool {
+    let letters = |node: Node<'_, '_>| -> String {
+        let texts = node.descendants().filter(Node::is_text).filter_map(|it| it.text());
+        texts.flat_map(str::split_whitespace).collect()
+    };
+    let is_complete = letters(html).is_empty() || html.next_sibling_element().map(letters) == Some(letters(html));
+    html.parent().is_some_and(|parent| parent.has_tag_name("switch")) && is_complete
 }
 
 fn find_external<'a>(node: Node<'a, '_>, parts: &Parts) -> Option<&'a str> {
