@@ -83,8 +83,8 @@ export function callLog(signal, name, id, spans) {
     return [
       lines.some((line) => !line.invocation) &&
         hint("Lines without an id were written around the time of an attempt, and can be from other calls."),
-      lines.length ? list : hint("The log has no line from this call."),
       cutHint(isCut),
+      lines.length ? list : hint("The log has no line from this call."),
       h("p", {}, link(`#/logs/${name}`, "The whole log")),
     ];
   });
@@ -100,8 +100,8 @@ export function logAround(signal, name, atMs) {
     items[found - first]?.classList.add("found");
     requestAnimationFrame(() => items[found - first]?.scrollIntoView({ block: "center" }));
     return [
-      lines.length ? logList(items) : hint("The log has no line from this time."),
       cutHint(isCut),
+      lines.length ? logList(items) : hint("The log has no line from this time."),
       h("p", {}, link(`#/logs/${name}`, "The whole log")),
     ];
   });
@@ -133,8 +133,8 @@ export function logOfPeriod(signal, name, { sinceMs, untilMs }, grep, skip) {
     const seen = next && String(skip + SHOWN_LINES - lines.findIndex((line) => line.at_ms === next.at_ms));
     const later = next && search({ ...periodQuery({ sinceMs: next.at_ms, untilMs }), grep, skip: seen });
     return [
-      shown.length ? logList(logLines(name, shown)) : hint("The log has no such line from this period."),
       later ? hint(`These are ${SHOWN_LINES} lines, and the period has more.`) : null,
+      shown.length ? logList(logLines(name, shown)) : hint("The log has no such line from this period."),
       h(
         "p",
         { class: "row" },
