@@ -95,7 +95,8 @@ pub(crate) struct ImageConfinement {
 pub(crate) struct Layers {
     pub(crate) config: Config,
     pub(crate) bubblewrap: BubblewrapOptions,
-    /// The executable that calls [`run_init`] if its argument is [`INIT_ARGUMENT`].
+    /// The executable that calls [`run_init`](crate::run_init) if its argument is
+    /// [`INIT_ARGUMENT`](crate::INIT_ARGUMENT).
     pub(crate) init: PathBuf,
     /// The node runs as root: each function then gets a user of the host, instead of a user namespace.
     pub(crate) is_root: bool,
@@ -117,7 +118,8 @@ impl Confinement {
         Self { isolation, missing: Vec::new(), mode: Mode::InspectOnly }
     }
 
-    /// Probes each layer. `init` is the executable that calls [`run_init`] if its argument is [`INIT_ARGUMENT`].
+    /// Probes each layer. `init` is the executable that calls [`run_init`](crate::run_init) if its argument is
+    /// [`INIT_ARGUMENT`](crate::INIT_ARGUMENT).
     pub async fn probe(isolation: Isolation, config: Config, init: PathBuf) -> Self {
         if isolation == Isolation::None {
             let for_images = ImageConfinement { config, init, probed: OnceCell::new() };
