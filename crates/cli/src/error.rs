@@ -106,7 +106,9 @@ impl From<tonic::Status> for CliError {
             "" => format!("the node returned the gRPC status {} without a message", status.code()),
             // A TLS listener may close a plain-text connection before or after it sent an alert.
             "transport error" => format!(
-                "the connection broke off ({}). A private cluster requires a token: --token or ONRUSH_TOKEN",
+                "the connection broke off ({}). A private cluster requires a token: --token or ONRUSH_TOKEN. If the \
+                 node has stopped instead, a change may have taken effect, and a command may have done a part of its \
+                 work",
                 innermost_source(&status)
             ),
             message => message.to_owned(),
