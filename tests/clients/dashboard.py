@@ -397,7 +397,7 @@ def an_earlier_period_of_a_log_has_every_line_once(ui: Dashboard) -> None:
     ui.shows("row 699")
     ui.field("With the text").fill("row ")
     ui.press("Show lines")
-    ui.shows("Later lines")
+    ui.shows("the period has more")
     first = ui.page.locator(".log span").all_inner_texts()
     ui.page.get_by_role("link", name="Later lines").click()
     ui.shows("row 699")

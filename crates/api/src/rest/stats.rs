@@ -109,6 +109,9 @@ async fn get_usage(
 ) -> Result<Response, ApiError> {
     let namespace = query.namespace.as_deref().map(parse::namespace).transpose()?;
     let function = query.function.as_deref().map(|name| parse::field("function", name)).transpose()?;
+    if query.until_ms.is_some_and(|until_ms| i64::try_from(until_ms).is_err()) {
+        return Err(ApiError::bad_request("`until_ms` is too large: expected milliseconds since the epoch"));
+    }
     let until_ms = query.until_ms.unwrap_or(u64::MAX).min(api.now_ms() + 1);
     let since_ms = query.since_ms.unwrap_or(until_ms.saturating_sub(HALF_HOURS_PER_DAY * HALF_HOUR_MS));
     let grouping = match query.by {
