@@ -15,7 +15,7 @@ use crate::{CallLife, GuestLog};
 const MAX_LISTED_STEPS: usize = 32;
 const MAX_TARGET_BYTES: usize = 64;
 
-/// What a step asks of whom.
+/// The kind and the target of a step.
 #[derive(Debug, Clone)]
 pub struct StepName {
     kind: StepKind,

@@ -102,7 +102,7 @@ impl CallStats {
         }
     }
 
-    /// Counts and logs a refusal that is no call. The function may have caught it, and its own call counts separately.
+    /// Counts and logs a refused request of a call. The function may have caught it, and the call counts separately.
     pub fn record_refusal(&self, function: &FunctionName, version: VersionNumber, request: RefusedRequest<'_>) {
         describe_counter!(
             REFUSED_REQUESTS,

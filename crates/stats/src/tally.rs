@@ -32,7 +32,7 @@ pub(crate) struct Tally {
 impl Tally {
     pub(crate) fn record(&mut self, outcome: CallOutcome, duration: Duration) {
         self.outcomes[outcome.name_index()] += 1;
-        // Such as a subscriber for whom the gateway has no room, after the function has admitted it.
+        // For example, the gateway refuses a subscriber that the function has admitted.
         let is_late_refusal = outcome == CallOutcome::Failed(Code::Overloaded);
         self.errors += u64::from(outcome.is_error() && !is_late_refusal);
         self.refusals += u64::from(is_late_refusal || matches!(outcome, CallOutcome::Refused(_)));

@@ -26,7 +26,7 @@ struct TableEntry<V, P> {
     progress: P,
 }
 
-/// Removes a flight from the table when it ends or is cancelled, so that nobody joins work that has ended.
+/// Removes a flight from the table when it ends or is cancelled, so that no caller joins finished work.
 struct EntryGuard<K: Ord, V, P> {
     table: Arc<Mutex<FlightTable<K, V, P>>>,
     key: K,
