@@ -13,6 +13,8 @@ use serde_json::{Value, json};
 
 use crate::EXE;
 
+const SCRIPT_SETTINGS: &str = "process-isolation = 'none'\n[tune.wasm.egress]\nallow-networks = ['127.0.0.0/8']\n";
+
 async fn wait_for_usage(cluster: &Cluster, node: usize, calls: u64, failed: u64) {
     let is_counted = async || {
         let output = cluster.onrush(node, &["usage", "-o", "json"]).await;
@@ -114,8 +116,7 @@ async fn every_timeout_leaves_a_line_without_the_credentials_of_its_url() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sample_of_a_slow_call_has_its_steps_on_both_engines() {
-    let settings = "process-isolation = 'none'\n[tune.wasm.egress]\nallow-networks = ['127.0.0.0/8']\n";
-    let cluster = Cluster::start_with(EXE, 1, settings).await;
+    let cluster = Cluster::start_with(EXE, 1, SCRIPT_SETTINGS).await;
     cluster.deploy(0, "work", "work", &[]).await;
     let origin = cluster.members[0].gateway();
     let code = format!(
@@ -124,27 +125,87 @@ async fn the_sample_of_a_slow_call_has_its_steps_on_both_engines() {
             return fetch('{origin}/function/work?sleep=300&key=hunter2');
         }} }};"
     );
-    fs::write(cluster.root().join("slow.js"), code).unwrap();
     for engine in ["snapshot"].into_iter().chain(deno::find().map(|_| "v8")) {
-        let manifest = format!(
-            "[function.{engine}]\nsource = 'slow.js'\nengine = '{engine}'\negress = ['{origin}']\n\
-             stores = ['notes']\n"
-        );
-        let file = cluster.root().join("onrush.toml");
-        fs::write(&file, manifest).unwrap();
-        cluster.onrush(0, &["deploy", "-f", file.to_str().unwrap()]).await.success();
+        deploy_script(&cluster, engine, &code).await;
         assert_eq!(cluster.call(0, &format!("/function/{engine}")).await.unwrap().0, 200);
 
-        let url = format!("{}/v1/namespaces/default/functions/{engine}/samples", cluster.members[0].api());
-        let read_sample = async || {
-            let samples: Value = cluster.http.get(&url).send().await.unwrap().json().await.unwrap();
-            samples["slowest"].get(0).cloned().ok_or_else(|| samples.to_string())
-        };
-        let (sample, _) = wait::until("the sample", TIMEOUT, read_sample).await;
+        let sample = wait_for_sample(&cluster, engine, "slowest", "/").await;
         let steps = sample["steps"].as_array().unwrap();
         assert_eq!(steps.iter().map(|step| &step["kind"]).collect::<Vec<_>>(), ["keys", "fetch"], "{sample}");
         assert_eq!((&steps[1]["detail"], &steps[1]["outcome"]), (&json!("GET 127.0.0.1"), &json!("200")));
         assert!(steps[1]["duration_ms"].as_f64().unwrap() >= 300.0, "{sample}");
         assert!(!sample.to_string().contains("hunter2"), "{sample}");
+    }
+}
+
+/// Deploys the script as a function with the name of its engine.
+async fn deploy_script(cluster: &Cluster, engine: &str, code: &str) {
+    let origin = cluster.members[0].gateway();
+    fs::write(cluster.root().join("script.js"), code).unwrap();
+    let manifest = format!(
+        "[function.{engine}]\nsource = 'script.js'\nengine = '{engine}'\negress = ['{origin}']\nstores = ['notes']\n"
+    );
+    let file = cluster.root().join("onrush.toml");
+    fs::write(&file, manifest).unwrap();
+    cluster.onrush(0, &["deploy", "-f", file.to_str().unwrap()]).await.success();
+}
+
+/// Waits for the first of the function's `slowest` or `failed` calls with this path.
+async fn wait_for_sample(cluster: &Cluster, function: &str, list: &str, path: &str) -> Value {
+    let url = format!("{}/v1/namespaces/default/functions/{function}/samples", cluster.members[0].api());
+    let read_sample = async || {
+        let samples: Value = cluster.http.get(&url).send().await.unwrap().json().await.unwrap();
+        let found = samples[list].as_array().unwrap().iter().find(|sample| sample["path"] == path);
+        found.cloned().ok_or_else(|| samples.to_string())
+    };
+    wait::until("the sample", TIMEOUT, read_sample).await.0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_fails_after_its_client_has_left_counts_once_on_both_engines() {
+    let cluster = Cluster::start_with(EXE, 1, SCRIPT_SETTINGS).await;
+    let code = "export default { async fetch(request, env) {
+        const name = new URL(request.url).searchParams.get('name');
+        const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+        await env.NOTES.put(`begun-${name}`, '1');
+        while (!(await env.NOTES.get(`go-${name}`))) await pause(10);
+        // Of failures within 20 ms, only the first is sampled.
+        await pause(30);
+        throw new Error('too late');
+    } };";
+    for engine in ["snapshot"].into_iter().chain(deno::find().map(|_| "v8")) {
+        deploy_script(&cluster, engine, code).await;
+        let wait_for_counts = async |calls: u64, failed: u64| {
+            let is_counted = async || {
+                let rows = cluster.onrush(0, &["usage", engine, "-o", "json"]).await.json();
+                if rows[0]["calls"] == calls && rows[0]["failed"] == failed { Ok(()) } else { Err(rows.to_string()) }
+            };
+            wait::until("the calls and failures", TIMEOUT, is_counted).await;
+        };
+        let has_begun = async || match cluster
+            .onrush(0, &["kv", "get", &format!("begun-{engine}-pay"), "--store", "notes"])
+            .await
+        {
+            output if output.code == 0 => Ok(()),
+            output => Err(format!("{output:?}")),
+        };
+        let url = format!("{}/function/{engine}/pay?name={engine}-pay", cluster.members[0].gateway());
+        tokio::select! {
+            response = cluster.http.get(&url).send() => panic!("{response:?}"),
+            _ = wait::until("the first write", TIMEOUT, has_begun) => {}
+        }
+        wait_for_counts(1, 0).await;
+        // The gateway counts this one as failed when its client's time is over.
+        let impatient = cluster.http.get(url.replace("pay", "hurry")).header("x-onrush-timeout", "1s");
+        assert_eq!(impatient.send().await.unwrap().status(), 504);
+
+        for name in ["pay", "hurry"] {
+            cluster.onrush(0, &["kv", "set", &format!("go-{engine}-{name}"), "1", "--store", "notes"]).await.success();
+            let sample = wait_for_sample(&cluster, engine, "failed", &format!("/{name}")).await;
+            assert_eq!(sample["outcome"], "function_failed");
+        }
+        wait_for_counts(2, 2).await;
+        let log = cluster.onrush(0, &["logs", engine, "--since", "1h"]).await.success();
+        assert!(log.contains("GET /pay failed with function_failed") && log.contains("client had left"), "{log}");
     }
 }

@@ -34,6 +34,9 @@ pub const ATTEMPT: HeaderName = HeaderName::from_static("x-onrush-attempt");
 pub const IN_ATTEMPT: HeaderName = HeaderName::from_static("x-onrush-in-attempt");
 /// Request header of synchronous calls from another function: its name. Such calls get a permit on a full node.
 pub const CALLER: HeaderName = HeaderName::from_static("x-onrush-caller");
+/// Request header from a gateway to a worker, which removes it: the gateway counts the call as failed if its client's
+/// own timeout passes.
+pub const CLIENT_TIMEOUT: HeaderName = HeaderName::from_static("x-onrush-client-timeout");
 
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 

@@ -233,6 +233,7 @@ impl RuntimeApiCall {
         } else {
             outcome.and_then(|reply| to_response(reply, max_reply))
         };
+        self.life.end.record_answer(response.as_ref().map(http::Response::status));
         // The permits are released before the response is sent, because the caller's next call may follow at once.
         drop(self);
         drop(sender.send(response));
@@ -281,6 +282,7 @@ impl RuntimeApiCall {
             return drop(sender.send(Err(late_after_start(DeadlineExceeded))));
         };
         lease.continue_after_head();
+        life.end.record_answer(response.as_ref().map(http::Response::status));
         drop(sender.send(response));
 
         let is_streaming = lease.instance().is_streaming();

@@ -25,7 +25,7 @@ use onrush_invoke::{Body, BodyError, Invocation, InvokeError, announced_length, 
 use onrush_types::Code;
 use tokio::sync::Notify;
 
-use crate::{Permit, Prepared, StepList};
+use crate::{CallEnd, Permit, Prepared, StepList};
 
 const WITHOUT_EFFECT: u8 = 0;
 const WITH_EFFECT: u8 = 1;
@@ -39,6 +39,8 @@ pub struct CallLife {
     changed: Notify,
     /// The requests that the call has made.
     pub steps: StepList,
+    /// How its work has ended.
+    pub end: CallEnd,
 }
 
 /// The call may do nothing more.

@@ -102,6 +102,17 @@ impl CallStats {
         }
     }
 
+    /// Counts and logs the failure of a call that another counter has as cancelled, because its client had left.
+    pub fn record_late_failure(&self, function: &FunctionName, call: EndedCall, failed: FailedCall<'_>) {
+        let has_line = self.counter.update(Some(function), |tally| {
+            tally.errors += 1;
+            self.failure_lines.admit(function, &mut tally.unlogged[call.outcome.name_index()])
+        });
+        if has_line {
+            self.failure_lines.write(function, call.outcome, call.duration, failed);
+        }
+    }
+
     /// Counts and logs a refused request of a call. The function may have caught it, and the call counts separately.
     pub fn record_refusal(&self, function: &FunctionName, version: VersionNumber, request: RefusedRequest<'_>) {
         describe_counter!(
@@ -238,7 +249,7 @@ mod tests {
         stats.advance(0);
 
         let lines = lines.lock();
-        assert_eq!(lines[99], "GET /join/red/… failed with deadline_exceeded after 2s on node b: too slow");
+        assert_eq!(lines[99], "GET /join/red/… failed with deadline_exceeded after 2.0s on node b: too slow");
         assert_eq!(lines[100..], ["7 more calls ended with overloaded", "30 more calls ended with deadline_exceeded"]);
     }
 

@@ -91,7 +91,7 @@ impl FailureLines {
         let Some(logs) = self.logs.get() else { return };
         let path = redact_path(call.path, call.public_segments.min(logs.count_public_segments(function, call.path)));
         let ending = if outcome.has_run() { "failed" } else { "was refused" };
-        let mut text = format!("{} {path} {ending} with {} after {duration:.0?}", call.method, outcome.name());
+        let mut text = format!("{} {path} {ending} with {} after {duration:.1?}", call.method, outcome.name());
         // Writing to a string cannot fail.
         if let Some(node) = call.node {
             write!(text, " on node {node}").ok();

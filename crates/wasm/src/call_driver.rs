@@ -13,13 +13,12 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use http_body::{Body as HttpBody, Frame};
 use onrush_invoke::{Body, Deadline, InvokeError};
-use onrush_runtime::Permit;
+use onrush_runtime::{CallLife, Permit};
 use tokio::{
     sync::oneshot,
     task::coop::unconstrained,
     time::{Instant, Sleep, sleep_until},
 };
-use tracing::debug;
 use wasmtime_wasi_http::WasiBody;
 
 use crate::{
@@ -41,6 +40,15 @@ pub(crate) enum DrivenReply {
     },
 }
 
+impl DrivenReply {
+    fn status(&self) -> http::StatusCode {
+        match self {
+            Self::Complete(response) => response.status(),
+            Self::Streaming { response, .. } => response.status(),
+        }
+    }
+}
+
 pub(crate) type ReplySender = oneshot::Sender<Result<DrivenReply, InvokeError>>;
 
 pub(crate) struct CallDriver {
@@ -48,6 +56,7 @@ pub(crate) struct CallDriver {
     /// `None` once the caller has its reply.
     pub(crate) caller: Option<ReplySender>,
     pub(crate) state: Arc<ReplyState>,
+    pub(crate) life: Arc<CallLife>,
     pub(crate) deadline: Deadline,
     /// With `streaming`, this timeout replaces the deadline once the head is sent.
     pub(crate) stream_idle: Option<Duration>,
@@ -155,9 +164,9 @@ impl CallDriver {
 
     fn send(&mut self, reply: Result<DrivenReply, InvokeError>) {
         if let Some(caller) = self.caller.take()
-            && caller.send(reply).is_err()
+            && let Err(unheard) = caller.send(reply)
         {
-            debug!("caller has gone before the reply");
+            self.life.end.record_answer(unheard.as_ref().map(DrivenReply::status));
         }
     }
 
@@ -273,6 +282,7 @@ mod tests {
             reply: ReplySlot::default(),
             caller: Some(caller),
             state: ReplyState::new(Instant::now()),
+            life: CallLife::new(),
             deadline: Deadline::after(Duration::from_secs(60)),
             stream_idle,
             max_complete: 1 << 10,

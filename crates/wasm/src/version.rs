@@ -105,7 +105,7 @@ impl Prepared for WasmVersion {
         let optimized = if is_quick { None } else { self.optimized_code() };
         let (caller, reply_receiver) = oneshot::channel();
         let state = ReplyState::new(Instant::now());
-        let driver = self.new_driver(&call, caller, state.clone());
+        let driver = self.new_driver(&call, caller, state.clone(), Arc::clone(&life));
         let is_yielding = !is_quick && call.is_background();
         let yield_interval = if is_yielding { self.template.config.async_yield } else { Duration::ZERO };
         let request = with_authority(call.request);
@@ -157,11 +157,18 @@ impl Prepared for WasmVersion {
 }
 
 impl WasmVersion {
-    fn new_driver(&self, call: &Invocation, caller: ReplySender, state: Arc<ReplyState>) -> CallDriver {
+    fn new_driver(
+        &self,
+        call: &Invocation,
+        caller: ReplySender,
+        state: Arc<ReplyState>,
+        life: Arc<CallLife>,
+    ) -> CallDriver {
         CallDriver {
             reply: ReplySlot::default(),
             caller: Some(caller),
             state,
+            life,
             deadline: call.deadline,
             stream_idle: self.stream_idle,
             max_complete: self.template.config.whole_reply,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use onrush_invoke::{InvokeError, LentPermit, to_micros_u32};
-use onrush_runtime::{CallPriority, Permit};
+use onrush_runtime::{CallLife, CallPriority, Permit};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
 use crate::{
@@ -42,6 +42,8 @@ pub(crate) struct CallPermit {
     upload: Option<UploadGuard>,
     /// Set for a call that runs on another worker's share.
     loan: Option<LentPermit>,
+    /// Learns when the call's work has ended.
+    life: Option<Arc<CallLife>>,
 }
 
 enum PermitState {
@@ -99,6 +101,7 @@ impl CallPermit {
             nested_permit: None,
             upload: None,
             loan: None,
+            life: None,
         }
     }
 
@@ -117,6 +120,12 @@ impl CallPermit {
     /// Holds another worker's permit for as long as the call runs.
     pub(crate) fn with_loan(mut self, loan: Option<LentPermit>) -> Self {
         self.loan = loan;
+        self
+    }
+
+    /// Tells the call's life when its work has ended.
+    pub(crate) fn with_life(mut self, life: &Arc<CallLife>) -> Self {
+        self.life = Some(Arc::clone(life));
         self
     }
 
@@ -267,6 +276,7 @@ impl Permit for CallPermit {
 /// Returns what the call holds, wherever it was cancelled (P8).
 impl Drop for CallPermit {
     fn drop(&mut self) {
+        self.life.iter().for_each(|life| life.end.finish());
         self.set_needs_core(false);
         if self.is_listed {
             self.function.ages.remove(self.since);

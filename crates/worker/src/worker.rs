@@ -1,7 +1,7 @@
 //! The path of a call on this node: find its version, admit it, run it.
 
 use std::{
-    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -14,10 +14,9 @@ use onrush_invoke::{
 };
 use onrush_runtime::{CallLife, Prepared, Runtime};
 use onrush_seams::WallClock;
-use onrush_stats::{CallSamples, CallStats, StartFailure, WorkerLoad};
+use onrush_stats::{CallStats, StartFailure, WorkerLoad};
 use onrush_trust::Vault;
 use onrush_types::{ClusterView, Code, FunctionName, FunctionSpec, NodeId, Origin, VersionNumber};
-use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
@@ -41,13 +40,14 @@ use crate::{
 
 mod background;
 mod call_progress; // how far a call has got
+mod call_report; // describes a call that was slow, has failed or is traced
 mod loans; // permits that are borrowed from other workers, or lent to them
 mod reports; // what the worker tells about its calls: logs, samples, usage
-mod sampled_call; // describes a call that was slow or has failed
+mod sampled_call; // decides whether and when a call is described
 mod shares; // when a call may run on this node's own share of a cap
 
-pub use self::{background::RunError, sampled_call::StepSink};
-use self::{call_progress::CallProgress, sampled_call::SampledCall};
+pub use self::{background::RunError, call_report::StepSink};
+use self::{call_progress::CallProgress, call_report::CallReporter, sampled_call::SampledCall};
 
 /// What a [`Worker`] needs from the node.
 pub struct WorkerDependencies {
@@ -93,8 +93,7 @@ pub struct Worker {
     logs: Arc<LogRing>,
     metrics: Arc<WorkerMetrics>,
     stats: Arc<CallStats>,
-    samples: Mutex<CallSamples>,
-    step_sink: OnceLock<Arc<dyn StepSink>>,
+    reporter: Arc<CallReporter>,
 }
 
 impl Worker {
@@ -111,6 +110,7 @@ impl Worker {
             metrics: Arc::clone(&metrics),
             clock,
         };
+        let reporter = CallReporter::new(Arc::clone(&deps.node_name), deps.catalog.clone(), Arc::clone(&logs));
         let worker = Self {
             catalog_wait: config.catalog_wait,
             prefetch_limit: config.prefetch.min(config.prepared_versions),
@@ -130,8 +130,7 @@ impl Worker {
             metrics,
             // Gateways count by function.
             stats: CallStats::new(0),
-            samples: Mutex::default(),
-            step_sink: OnceLock::new(),
+            reporter,
         };
         worker.refresh_nodes();
         Arc::new(worker)
@@ -306,7 +305,8 @@ impl Worker {
         // A queued call waits for its permit inside the runtime, so that a slot goes from one guest to the next
         // without a detour over the threads that serve sockets.
         let life = CallLife::new();
-        let mut sampled = SampledCall::start(self, &version.definition, progress, &life, &call);
+        let mut sampled = SampledCall::start(&self.reporter, &version.definition, progress, &life, &mut call);
+        let permit = permit.with_life(&life);
         let outcome = match Upload::attach(&mut call.request, &self.read_ahead) {
             None => run_guest(life, &**prepared, call, permit).await,
             Some(upload) => Box::pin(run_with_upload(life, &**prepared, call, permit, upload)).await,

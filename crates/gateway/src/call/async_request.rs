@@ -137,8 +137,9 @@ async fn call_unless_busy(
     target: ResolvedTarget,
     time: CallTime,
     log: &mut CallLogEntry,
-    request: Request<Body>,
+    mut request: Request<Body>,
 ) -> Result<Option<Reply>, InvokeError> {
+    time.mark_request(request.headers_mut());
     let deadline = time.call_deadline;
     let invocation =
         Invocation { id: log.id(), target: target.target, deadline, attempt: 1, sharing: None, event: None, request };

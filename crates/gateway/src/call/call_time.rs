@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use onrush_invoke::{Deadline, DeadlineExceeded, InvokeError, Reached, Reply};
+use http::HeaderMap;
+use onrush_invoke::{Deadline, DeadlineExceeded, InvokeError, Reached, Reply, headers::CLIENT_TIMEOUT};
 use tokio::time::Instant;
 
 use super::FunctionCall;
@@ -43,6 +44,13 @@ impl CallTime {
         let call_deadline = Deadline::after(max_timeout);
         let deadline = client_timeout.map_or(call_deadline, |timeout| call_deadline.shrink(timeout));
         Ok(Self { max_timeout, timeout, deadline, call_deadline, set_by })
+    }
+
+    /// Tells the worker if the client may stop waiting early, so that a failure after that is not counted again.
+    pub(super) fn mark_request(self, headers: &mut HeaderMap) {
+        if self.timeout < self.max_timeout {
+            headers.insert(CLIENT_TIMEOUT, 1.into());
+        }
     }
 
     /// When the deadline was set.

@@ -45,6 +45,7 @@ pub(super) async fn call_plainly(
     if route.is_some() && sharing.is_none() && retry.is_none() {
         checked_demand = check_refusals()?;
     }
+    time.mark_request(&mut parts.headers);
     let request = Request::from_parts(parts, body);
     let span = tracing::debug_span!("call", invocation = %id, function = %target.target.function);
     let invocation =

@@ -26,6 +26,9 @@ const FAILURE_HEADER = "x-onrush-failure";
 /** Of a request that is about a call, instead of being one. */
 const COMMAND_HEADER = "x-onrush-command";
 
+/** Of the response to such a request: how the handler has ended. */
+const ANSWER_HEADER = "x-onrush-answer";
+
 /** @type {import("../runtime/handlers.js").Handlers} */
 let handlers;
 
@@ -49,8 +52,8 @@ function receive(request, exchange) {
   return new Call(token, request, exchange).run(answer, request);
 }
 
-function acknowledge() {
-  return new Response(null, { status: 204 });
+function acknowledge(answer = "") {
+  return new Response(null, { status: 204, headers: { [ANSWER_HEADER]: answer } });
 }
 
 /**
@@ -66,6 +69,7 @@ function answer(call, request) {
 
   work.beginTask();
   const complete = (/** @type {globalThis.Response} */ response) => {
+    work.answer ||= String(response.status);
     work.endTask();
     return completeResponse(response, request, work, exchange);
   };
@@ -155,6 +159,7 @@ function fail(error) {
 function refuse(reason) {
   const call = currentCall();
   if (call) {
+    call.work.answer = "failed";
     call.endHandler();
     recordStatus(call, call.response?.status ?? FAILED_STATUS);
   }

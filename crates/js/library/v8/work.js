@@ -18,7 +18,15 @@ const pendingCalls = new Map();
  */
 const abandoned = new Set();
 
+/**
+ * The calls whose callers have gone, until the node has asked for their end.
+ * @type {Map<string, CallWork>}
+ */
+const leftCalls = new Map();
+
 export class CallWork {
+  /** The status of the response, or `failed`, once the handler has ended. */
+  answer = "";
   /** @type {Upload | undefined} */
   upload;
   #token;
@@ -118,12 +126,19 @@ export function isAbandoned(token) {
 /**
  * @param {string} command
  * @param {string} token
+ * @returns {Promise<string>} The call's answer, as far as it is known.
  */
 export async function runCommand(command, token) {
-  const work = pendingCalls.get(token);
-  if (command === "wait") return await work?.untilIdle();
-  if (work) return command === "stop" ? work.stop() : await work.receiveUpload();
-
-  abandoned.add(token);
-  if (abandoned.size > MAX_ABANDONED) abandoned.delete(abandoned.values().next().value ?? "");
+  const work = pendingCalls.get(token) ?? leftCalls.get(token);
+  leftCalls.delete(token);
+  if (command === "wait") await work?.untilIdle();
+  else if (!work) {
+    abandoned.add(token);
+    if (abandoned.size > MAX_ABANDONED) abandoned.delete(abandoned.values().next().value ?? "");
+  } else if (command === "stop") work.stop();
+  else {
+    leftCalls.set(token, work);
+    await work.receiveUpload();
+  }
+  return work?.answer ?? "";
 }

@@ -6,11 +6,12 @@
 //! | a response without `x-onrush-pending` | the call ends with this response |
 //! | `x-onrush-command: leave` | the caller has gone; answered once the engine has the request's body |
 //! | `x-onrush-command: wait` | answered once the handler, its stream and the work of `waitUntil` have ended |
+//! | `x-onrush-answer` | in the response to `wait`: the status of the handler's response, or `failed` |
 //! | `x-onrush-command: stop` | the call has timed out or was cancelled, and the engine forgets it |
 
 use std::{future::pending, pin::Pin, sync::Arc, time::Duration};
 
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use onrush_invoke::{Body, CallStart, Deadline, GuardedBody, Invocation, InvokeError, ParentCall};
 use onrush_runtime::CallLife;
 use onrush_types::{Code, InvocationId};
@@ -27,6 +28,7 @@ use crate::{
 };
 
 const PENDING: HeaderName = HeaderName::from_static("x-onrush-pending");
+const ANSWER: HeaderName = HeaderName::from_static("x-onrush-answer");
 const COMMAND: HeaderName = HeaderName::from_static("x-onrush-command");
 
 /// A request on its way to the engine, until the head of its response.
@@ -170,11 +172,11 @@ impl EngineCall {
         let until_idle = async {
             match phase {
                 // Closing the connection aborts `request.signal`, but would also cut the request's body.
-                Phase::Sending(exchange) => run_beside(send("leave"), exchange).await,
-                Phase::Failed => send("leave").await,
+                Phase::Sending(exchange) => run_beside(send("leave"), record_response(&life, exchange)).await,
+                Phase::Failed => drop(send("leave").await),
                 Phase::Answered => {}
             }
-            send("wait").await;
+            record_answer(&life, send("wait").await);
         };
         if life.unless_stopped(deadline.bound(until_idle)).await == Ok(Ok(())) {
             return;
@@ -189,14 +191,29 @@ impl EngineCall {
     }
 }
 
+/// Records a response that has crossed the command `leave`.
+async fn record_response(life: &CallLife, exchange: Exchange) {
+    let Ok(response) = exchange.await else { return };
+    life.end.record_answer(find_failure(response.headers()).as_ref().map_or(Ok(response.status()), Err));
+}
+
+/// `headers` are those of the response to `wait`, or `None` if the engine has ended.
+fn record_answer(life: &CallLife, headers: Option<HeaderMap>) {
+    let answer = headers.as_ref().map_or(Some(&b"failed"[..]), |headers| Some(headers.get(ANSWER)?.as_bytes()));
+    if let Some(answer) = answer.filter(|answer| !answer.is_empty()) {
+        let failure = InvokeError::function(Code::FunctionFailed, "the handler has failed");
+        life.end.record_answer(StatusCode::from_bytes(answer).ok().ok_or(&failure));
+    }
+}
+
 /// Runs `other` for as long as `main` runs.
-async fn run_beside(main: impl Future<Output = ()>, other: impl Future) {
+async fn run_beside(main: impl Future, other: impl Future) {
     let other = async {
         other.await;
         pending::<()>().await;
     };
     tokio::select! {
-        () = main => {}
+        _ = main => {}
         () = other => {}
     }
 }

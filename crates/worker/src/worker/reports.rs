@@ -19,12 +19,12 @@ impl Worker {
 
     /// Gives the steps of traced calls to this sink. Only the first call has an effect.
     pub fn connect_traces(&self, sink: Arc<dyn StepSink>) {
-        self.step_sink.get_or_init(|| sink);
+        self.reporter.step_sink.get_or_init(|| sink);
     }
 
     /// The slowest and the failed calls of a function on this node.
     pub fn samples(&self, function: &FunctionName) -> FunctionSamples {
-        self.samples.lock().get(function, self.logs.clock.now_ms())
+        self.reporter.samples.lock().get(function, self.logs.clock.now_ms())
     }
 
     /// Counts as demand a call that was turned away before it reached this worker.

@@ -26,21 +26,22 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl ProcessInstance {
-    /// Repeats a request without a body until the engine has answered it, or has ended.
-    pub(crate) async fn ask_engine(&self, headers: HeaderMap) {
+    /// Repeats a request without a body until the engine has answered it, or has ended. Returns the answer's headers.
+    pub(crate) async fn ask_engine(&self, headers: HeaderMap) -> Option<HeaderMap> {
         let answered = async {
             loop {
                 let mut request = Request::new(Body::empty());
                 *request.headers_mut() = headers.clone();
-                if self.send_request(request).await.is_ok() {
-                    return self.liveness.record_output();
+                if let Ok(response) = self.send_request(request).await {
+                    self.liveness.record_output();
+                    return response.into_parts().0.headers;
                 }
                 sleep(RETRY_BACKOFF).await;
             }
         };
         tokio::select! {
-            () = answered => {}
-            _reason = self.session.wait_until_ended() => {}
+            headers = answered => Some(headers),
+            _reason = self.session.wait_until_ended() => None,
         }
     }
 
@@ -72,7 +73,7 @@ impl ProcessInstance {
     }
 
     /// Waits for `answer`, and replaces the engine if it stays silent after the deadline.
-    pub(crate) async fn replace_if_blocked(&self, answer: impl Future<Output = ()>, deadline: Deadline) {
+    pub(crate) async fn replace_if_blocked(&self, answer: impl Future, deadline: Deadline) {
         let mut answer = pin!(answer);
         if deadline.bound(&mut answer).await.is_ok() {
             return;

@@ -1,5 +1,7 @@
 //! Calls that run on another worker's share of their function's `concurrency`.
 
+use std::sync::OnceLock;
+
 use futures::future::{join, join_all};
 use onrush_catalog::cap_holders;
 use onrush_invoke::{HeldPermits, LentPermit, PermitRequest};
