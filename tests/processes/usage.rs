@@ -121,7 +121,13 @@ async fn the_sample_of_a_slow_call_has_its_steps_on_both_engines() {
     let origin = cluster.members[0].gateway();
     let code = format!(
         "export default {{ async fetch(request, env) {{
+            if (request.url.endsWith('/late')) {{
+                const start = (stream) => stream.enqueue(new Uint8Array(100000));
+                const pull = (stream) => new Promise((resolve) => setTimeout(resolve, 600)).then(() => stream.close());
+                return new Response(new ReadableStream({{ start, pull }}));
+            }}
             await env.NOTES.get('hunter2');
+            await (await fetch('{origin}/function/snapshot/late')).arrayBuffer();
             return fetch('{origin}/function/work?sleep=300&key=hunter2');
         }} }};"
     );
@@ -131,9 +137,10 @@ async fn the_sample_of_a_slow_call_has_its_steps_on_both_engines() {
 
         let sample = wait_for_sample(&cluster, engine, "slowest", "/").await;
         let steps = sample["steps"].as_array().unwrap();
-        assert_eq!(steps.iter().map(|step| &step["kind"]).collect::<Vec<_>>(), ["keys", "fetch"], "{sample}");
+        assert_eq!(steps.iter().map(|step| &step["kind"]).collect::<Vec<_>>(), ["keys", "fetch", "fetch"], "{sample}");
         assert_eq!((&steps[1]["detail"], &steps[1]["outcome"]), (&json!("GET 127.0.0.1"), &json!("200")));
-        assert!(steps[1]["duration_ms"].as_f64().unwrap() >= 300.0, "{sample}");
+        // The first host is slow with its body, and the second with its head.
+        assert!(steps[1..].iter().all(|step| step["duration_ms"].as_f64().unwrap() >= 300.0), "{sample}");
         assert!(!sample.to_string().contains("hunter2"), "{sample}");
     }
 }

@@ -56,9 +56,10 @@ impl ProgramAccess {
     ) -> Response<Body> {
         let step = name.map(|name| RunningStep::start(life, name));
         let response = answer.await;
-        if let Some(step) = step {
-            step.finish(StepEnd::of_response(&response), &*self.log, None);
-        }
+        let Some(step) = step else { return response };
+        let is_timed = life.is_some() && response.body().whole_len().is_none();
+        let response = response.map(|body| if is_timed { Body::stream(step.time_body(body)) } else { body });
+        step.finish(StepEnd::of_response(&response), &*self.log, None);
         response
     }
 

@@ -25,5 +25,5 @@ pub use self::{
         ProcessUsage, PythonPlatform, Runtime, Usage,
     },
     line_writer::LineWriter,
-    step_list::{RunningStep, StepEnd, StepList, StepName},
+    step_list::{RunningStep, StepEnd, StepList, StepName, TimedBody},
 };

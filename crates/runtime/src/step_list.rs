@@ -1,11 +1,14 @@
 //! Records the steps of a running call, for traces and for the samples of slow and failed calls.
 
 use std::{
+    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll},
     time::Duration,
 };
 
 use http::{Method, Response, Uri};
+use http_body::{Body as HttpBody, Frame, SizeHint};
 use onrush_stats::{CallStep, CallSteps, RefusedRequest, StepKind};
 use onrush_types::{Code, InvocationId};
 use tokio::time::Instant;
@@ -115,6 +118,16 @@ struct RecordedStep {
     name: StepName,
     started: Instant,
     ended: Option<(Instant, StepEnd)>,
+    /// How long the call has waited for the response's body, and since when it waits now.
+    body_time: Duration,
+    awaited_since: Option<Instant>,
+}
+
+impl RecordedStep {
+    fn duration(&self, now: Instant) -> Duration {
+        let until_head = self.ended.map_or(now, |(at, _)| at) - self.started;
+        until_head + self.body_time + self.awaited_since.map_or(Duration::ZERO, |since| now - since)
+    }
 }
 
 impl StepList {
@@ -127,11 +140,11 @@ impl StepList {
         let now = Instant::now();
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let steps = self.lock();
-        let listed = steps.listed.iter().map(|RecordedStep { name, started, ended }| CallStep {
+        let listed = steps.listed.iter().map(|step @ RecordedStep { name, started, ended, .. }| CallStep {
             kind: name.kind,
             detail: name.detail(),
             start_us: micros(*started - call_start),
-            duration_us: micros(ended.map_or(now, |(at, _)| at) - *started),
+            duration_us: micros(step.duration(now)),
             outcome: ended.map_or_else(|| "unfinished".to_owned(), |(_, end)| end.name()),
         });
         CallSteps { listed: listed.collect(), further: steps.further, further_us: micros(steps.further_time) }
@@ -154,10 +167,22 @@ impl RunningStep {
         let call = life.map(|life| {
             let mut steps = life.steps.lock();
             let position = Some(steps.listed.len()).filter(|position| *position < MAX_LISTED_STEPS);
-            steps.listed.extend(position.map(|_| RecordedStep { name: name.clone(), started, ended: None }));
+            steps.listed.extend(position.map(|_| RecordedStep {
+                name: name.clone(),
+                started,
+                ended: None,
+                body_time: Duration::ZERO,
+                awaited_since: None,
+            }));
             (Arc::clone(life), position)
         });
         Self { name, started, call, end: StepEnd::Cancelled }
+    }
+
+    /// The body of the step's response. The time for which its reader waits is added to the step.
+    pub fn time_body<B>(&self, body: B) -> TimedBody<B> {
+        let step = self.call.as_ref().and_then(|(life, position)| Some((Arc::clone(life), (*position)?)));
+        TimedBody { body, timer: BodyTimer { step, is_awaited: false } }
     }
 
     /// Ends the step, and reports a refusal for lack of capacity to the function's log.
@@ -185,6 +210,54 @@ impl Drop for RunningStep {
                 steps.further_time += self.started.elapsed();
             }
         }
+    }
+}
+
+/// See [`RunningStep::time_body`].
+pub struct TimedBody<B> {
+    body: B,
+    timer: BodyTimer,
+}
+
+struct BodyTimer {
+    step: Option<(Arc<CallLife>, usize)>,
+    is_awaited: bool,
+}
+
+impl BodyTimer {
+    fn set_awaited(&mut self, is_awaited: bool) {
+        if std::mem::replace(&mut self.is_awaited, is_awaited) != is_awaited
+            && let Some((life, position)) = &self.step
+            && let Some(step) = life.steps.lock().listed.get_mut(*position)
+        {
+            step.body_time += step.awaited_since.map_or(Duration::ZERO, |since| since.elapsed());
+            step.awaited_since = is_awaited.then(Instant::now);
+        }
+    }
+}
+
+impl Drop for BodyTimer {
+    fn drop(&mut self) {
+        self.set_awaited(false);
+    }
+}
+
+impl<B: HttpBody + Unpin> HttpBody for TimedBody<B> {
+    type Data = B::Data;
+    type Error = B::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        self.timer.set_awaited(frame.is_pending());
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 

@@ -58,7 +58,7 @@ pub struct CallStep {
     pub detail: String,
     /// Microseconds since the call reached its worker.
     pub start_us: u64,
-    /// Microseconds until the head of the answer, or until the call ended.
+    /// Microseconds for which the call has waited for the head and the body of the answer.
     pub duration_us: u64,
     /// A status, an error code, `ok`, `failed`, `cancelled` or `unfinished`.
     pub outcome: String,

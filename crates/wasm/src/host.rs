@@ -7,6 +7,8 @@ use std::{
 };
 
 use http::HeaderName;
+use http_body::Body as _;
+use http_body_util::BodyExt as _;
 use onrush_cache::{FunctionCache, FunctionCaches};
 use onrush_invoke::{ParentCall, headers::depth::raise_depth};
 use onrush_kv::StoreError;
@@ -324,6 +326,16 @@ impl GuestStep {
     pub(crate) fn finish(self, end: StepEnd) {
         self.step.finish(end, &*self.log, self.invocation);
     }
+
+    /// The step goes on while the guest waits for the body. A binding's body of known size is as good as there.
+    fn finish_with(self, response: http::Response<WasiBody>, is_for_state: bool) -> http::Response<WasiBody> {
+        let response = match is_for_state && response.body().size_hint().exact().is_some() {
+            true => response,
+            false => response.map(|body| self.step.time_body(body).boxed_unsync()),
+        };
+        self.finish(StepEnd::of_response(&response));
+        response
+    }
 }
 
 impl HttpHooks {
@@ -359,13 +371,12 @@ impl WasiHttpHooks for HttpHooks {
             false => Some(StepName::of_fetch(request.method(), request.uri())),
         };
         let step = name.map(|name| self.start_step(name));
-        let finish_step = move |end| step.into_iter().for_each(|step| step.finish(end));
         if is_cache_request(request.uri()) {
             let cache = Arc::clone(&self.cache);
             let started = self.call.started;
             return Box::new(async move {
                 let response = cache.answer(request, started).await;
-                finish_step(StepEnd::of_response(&response));
+                step.into_iter().for_each(|step| step.finish(StepEnd::of_response(&response)));
                 Ok(without_task(response))
             });
         }
@@ -390,7 +401,10 @@ impl WasiHttpHooks for HttpHooks {
                 Some(egress) => egress.send(request, options.unwrap_or_default(), sent_before).await,
                 None => Err(EgressError::without_egress()),
             };
-            finish_step(sent.as_ref().map_or(StepEnd::Failed, StepEnd::of_response));
+            let sent = match (step, sent) {
+                (Some(step), Ok(response)) => Ok(step.finish_with(response, is_for_state)),
+                (step, sent) => sent.inspect_err(|_| step.into_iter().for_each(|step| step.finish(StepEnd::Failed))),
+            };
             sent.map(without_task).map_err(|error| {
                 let outcome = if error.is_refusal() { "is denied" } else { "failed" };
                 let text = format!("outbound HTTP to '{host}' {outcome}: {}", error.reason);

@@ -30,7 +30,7 @@ function phasesOf({ duration_ms, queued_ms, steps, further_steps, further_steps_
   let reachedMs = queued_ms;
   const addCode = (/** @type {number} */ untilMs) => {
     const ms = untilMs - reachedMs;
-    if (ms >= duration_ms / 100) phases.push({ name: "code", detail: "computing, a timer, or reading a body", startMs: reachedMs, ms });
+    if (ms >= duration_ms / 100) phases.push({ name: "code", detail: "computing, or a timer", startMs: reachedMs, ms });
   };
   if (queued_ms >= duration_ms / 100) {
     phases.push({ name: "queue", detail: "waiting for its turn to run", startMs: 0, ms: queued_ms });

@@ -56,7 +56,7 @@ pub struct CallStepView {
     pub detail: String,
     /// The time since the call reached its worker.
     pub start_ms: f64,
-    /// The time until the head of its answer.
+    /// The time for which the call has waited for the head and the body of its answer.
     pub duration_ms: f64,
     /// A status, an error code, `ok`, `failed`, `cancelled` or `unfinished`.
     pub outcome: String,
