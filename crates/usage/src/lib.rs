@@ -6,6 +6,7 @@
 //!
 //! Knows: the rows, and a node's file of batches. Does not know: how calls are counted, Raft, the other nodes.
 mod outbox; // the batches of this node, until they are stored
+mod prune; // deletes old rows
 mod read; // sums over a period
 mod rows; // keys and values
 #[cfg(test)]

@@ -12,7 +12,10 @@ use onrush_types::Code;
 use parking_lot::Mutex;
 use tokio::{task::spawn_blocking, time::sleep};
 
-use crate::rows::{Row, RowKey, damaged, split_into_rows};
+use crate::{
+    prune::delete_old_rows,
+    rows::{Row, RowKey, damaged, split_into_rows},
+};
 
 /// How often a row is read again because another node has changed it, before the batch waits for the next time.
 const MAX_CONFLICTS: u64 = 20;
@@ -118,11 +121,11 @@ impl UsageOutbox {
 }
 
 async fn store_batch(keys: &dyn KeyValueStore, batch: &Arc<UsageBatch>, now_ms: u64) -> Result<(), StoreError> {
-    // A row that has expired has forgotten its batches.
+    // A row that is deleted has forgotten its batches.
     for (key, usage) in split_into_rows(&batch.history).into_iter().filter(|(key, _)| key.expires_ms() > now_ms) {
         let usage = Arc::new(usage);
         let mut conflicts = 0;
-        while let Err(error) = add_to_row(keys, key, Arc::clone(batch), Arc::clone(&usage)).await {
+        while let Err(error) = add_to_row(keys, key, Arc::clone(batch), Arc::clone(&usage), now_ms).await {
             conflicts += 1;
             if !matches!(error, StoreError::Conflict(_)) || conflicts == MAX_CONFLICTS {
                 return Err(error);
@@ -139,9 +142,13 @@ async fn add_to_row(
     row_key: RowKey,
     batch: Arc<UsageBatch>,
     usage: Arc<IntervalUsage>,
+    now_ms: u64,
 ) -> Result<(), StoreError> {
     let (store, key) = (usage_store(), row_key.to_key()?);
     let entry = keys.get(&store, std::slice::from_ref(&key), Consistency::Fresh).await?.pop().flatten();
+    if entry.is_none() && row_key.is_first_of_day() {
+        delete_old_rows(keys, now_ms).await?;
+    }
     let condition = entry.as_ref().map_or(Condition::Absent, |entry| Condition::Revision(entry.revision));
     let add = move || {
         let mut row = entry.map(|entry| Row::decode(&entry.value)).transpose()?.unwrap_or_default();
@@ -152,6 +159,6 @@ async fn add_to_row(
         row.encode().map(Some)
     };
     let Some(value) = spawn_blocking(add).await.map_err(damaged)?? else { return Ok(()) };
-    let change = Change::Set { value: value.into(), expires_ms: Some(row_key.expires_ms()) };
+    let change = Change::Set { value: value.into(), expires_ms: None };
     keys.write(&store, vec![Write { key, condition, change }]).await.map(drop)
 }

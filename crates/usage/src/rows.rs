@@ -36,6 +36,14 @@ impl Resolution {
         }
     }
 
+    /// The whole days before the present one that can be read.
+    pub(crate) const fn kept_days(self) -> u64 {
+        match self {
+            Self::HalfHour => DETAILED_DAYS,
+            Self::Day => KEPT_DAYS,
+        }
+    }
+
     /// A key just before the rows of an interval.
     pub(crate) fn start_key(self, number: u64) -> Result<Key, StoreError> {
         format!("{}{number:08}/", self.prefix()).parse().map_err(damaged)
@@ -64,10 +72,25 @@ impl RowKey {
         self.number * self.resolution.half_hours()
     }
 
-    /// All rows of a day expire together.
+    pub(crate) const fn day(self) -> u64 {
+        self.first_half_hour() / HALF_HOURS_PER_DAY
+    }
+
+    /// From when on no query reads the rows of its day.
     pub(crate) const fn expires_ms(self) -> u64 {
-        let days = if matches!(self.resolution, Resolution::Day) { KEPT_DAYS } else { DETAILED_DAYS };
-        (self.first_half_hour() / HALF_HOURS_PER_DAY + 1 + days) * HALF_HOURS_PER_DAY * HALF_HOUR_MS
+        (self.day() + 1 + self.resolution.kept_days()) * HALF_HOURS_PER_DAY * HALF_HOUR_MS
+    }
+
+    /// All rows of this resolution that its day can have.
+    pub(crate) fn rows_of_day(self) -> impl Iterator<Item = Self> {
+        let per_day = HALF_HOURS_PER_DAY / self.resolution.half_hours();
+        let numbers = self.day() * per_day..(self.day() + 1) * per_day;
+        numbers.flat_map(move |number| (0..BUCKETS).map(move |bucket| Self { number, bucket, ..self }))
+    }
+
+    /// Every batch of a day adds to this row.
+    pub(crate) const fn is_first_of_day(self) -> bool {
+        matches!(self.resolution, Resolution::Day) && self.bucket == 0
     }
 }
 

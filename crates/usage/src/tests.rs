@@ -10,6 +10,7 @@ use rand_pcg::Pcg64;
 
 use crate::{
     UsageOutbox,
+    prune::SPARE_DAYS,
     rows::{DETAILED_DAYS, KEPT_DAYS, Row, split_into_rows},
     sum_usage,
 };
@@ -125,6 +126,47 @@ async fn periods_are_exact_for_two_weeks_and_whole_days_before() {
 }
 
 #[tokio::test]
+async fn old_rows_are_deleted_but_not_by_a_clock_that_jumps() {
+    let folder = tempfile::tempdir().unwrap();
+    let keys = FakeKeyValueStore::default();
+    let run_once = async |writer: u64, then_ms: u64| {
+        keys.set_time(then_ms);
+        let node = Process::start(&folder.path().join(writer.to_string()), writer, then_ms);
+        node.call("web", then_ms);
+        node.outbox.flush(Some(&keys), then_ms).await.unwrap();
+    };
+    for days_ago in (0..30).rev() {
+        run_once(100 + days_ago, NOW_MS - days_ago * DAY_MS).await;
+    }
+    let first_rows = keys.keys().into_iter().filter(|key| key.contains("h/") && key.ends_with("/0"));
+    assert_eq!(first_rows.count() as u64, DETAILED_DAYS + SPARE_DAYS);
+
+    run_once(1, NOW_MS + 3_000 * DAY_MS).await;
+    run_once(2, NOW_MS).await;
+    let hours = sum(&keys, &[], NOW_MS - DETAILED_DAYS * DAY_MS..NOW_MS, UsageGrouping::Hour).await.unwrap();
+    assert_eq!(calls(&hours), [1; DETAILED_DAYS as usize]);
+    assert_eq!(calls(&sum(&keys, &[], 0..u64::MAX, UsageGrouping::Function).await.unwrap()), [31]);
+}
+
+#[tokio::test]
+async fn a_disk_that_is_full_for_a_moment_loses_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let keys = FakeKeyValueStore::default();
+    let node = Process::start(&folder.path().join("node/file"), 1, NOW_MS);
+    for _ in 0..3 {
+        node.call("web", NOW_MS);
+        node.outbox.flush(Some(&keys), NOW_MS).await.unwrap_err();
+    }
+    let read = async || sum(&keys, &node.outbox.unstored(NOW_MS), 0..u64::MAX, UsageGrouping::Function).await.unwrap();
+    assert_eq!(calls(&read().await), [3]);
+
+    std::fs::create_dir(folder.path().join("node")).unwrap();
+    node.outbox.flush(Some(&keys), NOW_MS).await.unwrap();
+    assert_eq!(calls(&sum(&keys, &[], 0..u64::MAX, UsageGrouping::Function).await.unwrap()), [3]);
+    assert_eq!(calls(&read().await), [3]);
+}
+
+#[tokio::test]
 async fn the_day_of_version_10_is_stored_once_and_a_damaged_or_unwritable_file_stops_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("node/day.json");
@@ -185,6 +227,7 @@ fn ten_thousand_functions_that_are_never_idle_stay_within_the_stated_size() {
         });
         rows.sum::<u64>() / 2
     };
-    let bytes = interval_bytes(10_000) * (DETAILED_DAYS + 1) * 48 + interval_bytes(480_000) * (KEPT_DAYS + 1);
+    let bytes = interval_bytes(10_000) * (DETAILED_DAYS + SPARE_DAYS) * 48
+        + interval_bytes(480_000) * (KEPT_DAYS + SPARE_DAYS + 1);
     assert!(bytes < 350 << 20, "{} MiB", bytes >> 20);
 }
