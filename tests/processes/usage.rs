@@ -94,6 +94,8 @@ async fn a_token_sees_only_the_usage_of_its_namespaces() {
     assert_eq!(list_namespaces(token).await, ["shop"]);
     let hours = private::onrush(&node, token, &["usage", "--by", "hour", "-o", "json"]).await.json();
     assert_eq!((&hours[0]["calls"], &hours[0]["core_hours_present"]), (&json!(1), &Value::Null), "{hours}");
+    let own = private::onrush(&node, &admin, &["usage", "hello.shop", "--by", "hour", "-o", "json"]).await.json();
+    assert_eq!((&own[0]["calls"], &own[0]["core_hours_present"]), (&json!(1), &Value::Null), "{own}");
     assert_ne!(private::onrush(&node, token, &["usage", "hello.blog"]).await.code, 0);
 }
 

@@ -33,16 +33,18 @@ impl Api {
         let (mut sums, missing_nodes) = self.sum_usage(period, grouping, is_selected).await?;
 
         let sees_cores = self.may(None, Operation::ReadFunctions);
+        // In the row of a function or a namespace, they would look like its own.
+        let has_row_cores = sees_cores && selection == UsageKey::default();
         let mut total = CoreTime::default();
         for (start_ms, cores) in sums.cores.iter().filter(|_| sees_cores) {
             total.add(*cores);
             // Machines cost also in a time without calls.
-            if start_ms.is_some() {
+            if has_row_cores && start_ms.is_some() {
                 sums.rows.entry(UsageKey { start_ms: *start_ms, ..UsageKey::default() }).or_default();
             }
         }
         let rows = sums.rows.into_iter().map(|(key, counts)| {
-            let cores = sums.cores.get(&key.start_ms).copied().filter(|_| sees_cores && key.start_ms.is_some());
+            let cores = sums.cores.get(&key.start_ms).copied().filter(|_| has_row_cores && key.start_ms.is_some());
             let namespace = key.namespace.or_else(|| selection.namespace.clone());
             let function = key.function.or_else(|| selection.function.clone());
             UsageRowView::new(UsageKey { namespace, function, start_ms: key.start_ms }, counts, cores)

@@ -51,7 +51,7 @@ pub struct UsageRowView {
     pub from_files: u64,
     /// The calls that a cached or a shared response has answered.
     pub from_cache: u64,
-    /// Of the whole cluster in this day or hour, as for the period.
+    /// Of the whole cluster in this day or hour. Only rows of all namespaces have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub core_hours_present: Option<f64>,
     /// What was used of that.

@@ -45,9 +45,11 @@ fn format_usage(usage: &UsageView, by: UsageRows) -> String {
         UsageRows::Hour => "HOUR",
     };
     let head = [title, "CALLS", "FAILED", "REFUSED", "CPU SECONDS", "SENT", "FROM FILES", "FROM CACHE"];
+    let rows = usage.rows.iter().map(|row| format_row(name_row(row, by), std::slice::from_ref(row)));
+    let total = (usage.rows.len() > 1).then(|| format_row("total".to_owned(), &usage.rows));
     let mut text = match usage.rows.is_empty() {
-        true => "no usage".to_owned(),
-        false => output::format_table(head, usage.rows.iter().map(|row| format_row(row, by))).trim_end().to_owned(),
+        true => "no usage in this period; check the name and `--since`".to_owned(),
+        false => output::format_table(head, rows.chain(total)).trim_end().to_owned(),
     };
     text += &format!("\n\nfrom {} until {}", output::format_time(usage.since_ms), output::format_time(usage.until_ms));
     if let Some((present, used)) =
@@ -59,25 +61,28 @@ fn format_usage(usage: &UsageView, by: UsageRows) -> String {
     text
 }
 
-fn format_row(row: &UsageRowView, by: UsageRows) -> [String; 8] {
+fn name_row(row: &UsageRowView, by: UsageRows) -> String {
     let [start, namespace, function] =
         [&row.start, &row.namespace, &row.function].map(|name| name.as_deref().unwrap_or_default());
-    let name = match by {
+    match by {
         UsageRows::Function => format!("{function}.{namespace}"),
         UsageRows::Namespace => namespace.to_owned(),
         UsageRows::Day => start.split('T').next().unwrap_or_default().to_owned(),
         UsageRows::Hour => start.to_owned(),
-    };
-    let [calls, failed, refused, from_files, from_cache] =
-        [row.calls, row.failed, row.refused, row.from_files, row.from_cache].map(|count| count.to_string());
+    }
+}
+
+/// The sums of these rows.
+fn format_row(name: String, rows: &[UsageRowView]) -> [String; 8] {
+    let sum = |count: fn(&UsageRowView) -> u64| rows.iter().map(count).sum::<u64>();
     [
         name,
-        calls,
-        failed,
-        refused,
-        format!("{:.2}", row.cpu_seconds),
-        output::format_bytes(row.bytes_sent),
-        from_files,
-        from_cache,
+        sum(|row| row.calls).to_string(),
+        sum(|row| row.failed).to_string(),
+        sum(|row| row.refused).to_string(),
+        format!("{:.2}", rows.iter().map(|row| row.cpu_seconds).sum::<f64>()),
+        output::format_bytes(sum(|row| row.bytes_sent)),
+        sum(|row| row.from_files).to_string(),
+        sum(|row| row.from_cache).to_string(),
     ]
 }
