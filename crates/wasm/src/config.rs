@@ -77,8 +77,8 @@ pub struct Config {
     /// Maximum length of a line of output; longer ones are truncated.
     #[serde(deserialize_with = "onrush_types::deserialize_size")]
     pub log_line: usize,
-    /// A quick function that is called again within this time has its next instance prewarmed while its thread is idle.
-    /// `0s`: never.
+    /// A quick function that is called again within this time has its next instance prewarmed while its thread is idle,
+    /// and a script that is called so often has its instances reset instead of rebuilt. `0s`: never.
     #[serde(rename = "ahead", with = "humantime_serde")]
     pub prewarm_within: Duration,
     /// Maximum number of idle or prewarmed instances per version.

@@ -17,6 +17,8 @@ use std::{
 use tracing::warn;
 use wasmtime::{Enabled, Engine, Instance, InstanceAllocationStrategy, Memory, Module, PoolingAllocationConfig, Store};
 
+use crate::written_pages::PageScanner;
+
 /// `(module (memory (export "") 3) (data (i32.const 65536) "\01"))`, in binary because wasmtime is built without its
 /// text parser. The page with the one byte is mapped from the module's image, all others start as zeros.
 const MODULE: &[u8] =
@@ -48,6 +50,10 @@ impl DirtyScan {
                 None
             }
         }
+    }
+
+    pub(crate) fn scanner(&self) -> PageScanner {
+        PageScanner(self.switch.pagemap)
     }
 
     /// Repeats the test when swap has been added, because the scan may miss pages that are swapped out. Called at each

@@ -40,6 +40,7 @@ use crate::{
     lenient_http,
     limits::{InstanceLimits, LinearMemoryBudget},
     spin_variables, wasi, wasi_drafts,
+    written_pages::PageScanner,
 };
 
 /// A static, because a constant is built and dropped with each use.
@@ -70,6 +71,8 @@ pub(crate) struct StoreTemplate {
     pub(crate) log: Arc<dyn GuestLog>,
     /// Only for the programs of an interpreter.
     pub(crate) snapshot: Option<Arc<MappedSnapshot>>,
+    /// Only for such programs, if their instances may be reset.
+    pub(crate) page_scanner: Option<PageScanner>,
     egress: Option<Arc<FunctionEgress>>,
     state: Arc<GuestState>,
     cache: Arc<FunctionCache>,
@@ -95,6 +98,7 @@ impl StoreTemplate {
             memory_limit: spec.limits.memory,
             log: artifact.log.clone(),
             snapshot: None,
+            page_scanner: None,
             egress: FunctionEgress::new(spec, egress_client, spec.fetch_cache.then(|| Arc::clone(&cache))),
             state,
             cache,
@@ -116,6 +120,12 @@ impl StoreTemplate {
         store.set_epoch_deadline(1);
         store.epoch_deadline_async_yield_and_update(1);
         store
+    }
+
+    /// Gives an instance the host's state that a new one has. Only the account of its memory stays.
+    pub(crate) fn renew_host(&self, host: &mut Host) {
+        let mut used = std::mem::replace(host, self.new_host(None));
+        std::mem::swap(&mut host.limits, &mut used.limits);
     }
 
     fn new_host(&self, cgi_call: Option<&CgiCall>) -> Host {

@@ -3,7 +3,7 @@
 use std::{
     future::poll_fn,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
 };
 
@@ -127,7 +127,7 @@ impl LinkedGuest {
             Self::P3(pre) => pre.instantiate_async(&mut store).await.map(GuestEntry::P3),
             // Boxed, because it would enlarge the future of all HTTP handlers.
             Self::Program(pre) => Box::pin(pre.instantiate(&mut store)).await.map(GuestEntry::Program),
-            Self::Snapshot(linked) => linked.instantiate(&mut store).await.map(GuestEntry::Snapshot),
+            Self::Snapshot(linked) => linked.instantiate(template, &mut store).await.map(GuestEntry::Snapshot),
         };
         // The reached limit is known only as long as there is a store.
         let entry = entry.map_err(|error| CapacityError::add_context(error, store.data().limits().last_reached()))?;
@@ -169,6 +169,22 @@ impl GuestInstance {
         call.end(&outcome);
         self.store.data().end_call();
         outcome
+    }
+
+    /// Makes the instance of a script like a new one, after a call that has not failed. Returns whether it is.
+    pub(crate) fn reset(&mut self, template: &StoreTemplate) -> bool {
+        let GuestEntry::Snapshot(entry) = &self.entry else { return false };
+        let limits = self.store.data().limits();
+        let has_its_size = limits.grown_memory() == 0 && limits.last_reached().is_none();
+        let is_reset = has_its_size
+            && self.store.data_mut().table().is_empty()
+            && entry.restore_memory(&mut self.store, template.config.keep_resident);
+        if is_reset {
+            template.renew_host(self.store.data_mut());
+            template.memory_budget.resets.fetch_add(1, Relaxed);
+            self.served_calls = 0;
+        }
+        is_reset
     }
 
     fn begin_call(&mut self, id: InvocationId, call: ParentCall) {

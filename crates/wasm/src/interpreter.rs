@@ -7,6 +7,7 @@ mod heap_reserve; // a larger heap for calls that would grow their memory
 mod linking; // the component around a snapshot
 mod mapped_snapshot; // unmaps the snapshots of idle functions; unsafe
 mod message; // headers and bodies in that interface
+mod reset; // returns an instance to its snapshot; unsafe
 mod snapshot; // runs the interpreter without a host, and captures its memory
 mod split; // separates the interpreter's code from its memory
 mod state_request; // small requests to the cluster's state
@@ -41,7 +42,7 @@ use crate::{
 };
 
 /// Changes when this crate builds other components from the same inputs, because it is part of their cache key.
-const LAYOUT_VERSION: &[u8] = b"3";
+const LAYOUT_VERSION: &[u8] = b"4";
 
 /// An interpreter: a component of the world `onrush:interpreter/interpreter`, without adapters. Its first core module
 /// has its stack below its data, and these further exports.

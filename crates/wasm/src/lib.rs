@@ -39,6 +39,7 @@ mod user_cache; // compiled code that the nodes of `onrush dev` share
 mod version; // implements `Prepared`
 mod wasi; // WASI's command world, without files and sockets
 mod wasi_drafts; // wasi:config and wasi:logging
+mod written_pages; // asks the kernel which pages a guest has written; unsafe
 mod yield_timer; // asynchronous calls offer their core to other threads; unsafe
 
 pub use onrush_egress::IpNetwork;

@@ -24,6 +24,8 @@ pub(crate) struct LinearMemoryBudget {
     bytes: Arc<ByteBudget>,
     /// How often a memory has grown after it was created.
     pub(crate) growths: AtomicU64,
+    /// How often an instance was reset.
+    pub(crate) resets: AtomicU64,
     /// The instances that share the budget.
     pub(crate) instances: InstanceCount,
 }
@@ -36,7 +38,13 @@ impl LinearMemoryBudget {
 
     fn new(total: u64, read_limit: Option<ReadMemoryLimit>) -> Arc<Self> {
         let bytes = ByteBudget::named("instances", total);
-        Arc::new(Self { read_limit, bytes, growths: AtomicU64::new(0), instances: InstanceCount::default() })
+        Arc::new(Self {
+            read_limit,
+            bytes,
+            growths: AtomicU64::new(0),
+            resets: AtomicU64::new(0),
+            instances: InstanceCount::default(),
+        })
     }
 
     /// Half of the memory that this process may use. The other half is for the node itself, which would be killed
@@ -64,6 +72,11 @@ impl LinearMemoryBudget {
     /// Whether at least half of the budget is free, so that instances may be kept that are only likely to be needed.
     pub(crate) fn is_half_free(&self) -> bool {
         self.used() <= self.bytes.limit() / 2
+    }
+
+    /// Memory for something that only makes calls faster.
+    pub(crate) fn lease_spare(&self, bytes: u64) -> Option<ByteLease> {
+        self.bytes.try_lease(bytes).filter(|_| self.is_half_free())
     }
 }
 

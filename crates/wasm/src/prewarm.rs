@@ -1,5 +1,5 @@
-//! What is done after the reply of a quick call, when its thread is idle: cleaning up the call's instance, and
-//! creating the next one.
+//! What is done after the reply of a quick call, when its thread is idle: resetting the call's instance, or
+//! cleaning it up and creating the next one.
 
 use std::{
     pin::pin,
@@ -48,11 +48,22 @@ impl CallInterval {
 }
 
 /// Drops one finished instance of a version when it is dropped, so also if the deferred work never runs.
-struct FinishedInstance(Arc<WasmVersion>);
+struct FinishedInstance(Option<Arc<WasmVersion>>);
+
+impl FinishedInstance {
+    fn recycle(mut self) {
+        let Some(version) = self.0.take() else { return };
+        let is_kept =
+            version.instances.take_finished().is_some_and(|instance| version.keep_if_reset(instance).is_none());
+        if !is_kept {
+            version.prewarm();
+        }
+    }
+}
 
 impl Drop for FinishedInstance {
     fn drop(&mut self) {
-        drop(self.0.instances.take_finished());
+        drop(self.0.as_ref().map(|version| version.instances.take_finished()));
     }
 }
 
@@ -66,12 +77,8 @@ impl WasmVersion {
         // Until then the instance has a slot of the pool, so it must be possible to evict it.
         self.idle_instances.register(self);
         self.instances.put_finished(finished);
-        let finished = FinishedInstance(Arc::clone(self));
-        defer(move || {
-            let version = Arc::clone(&finished.0);
-            drop(finished);
-            version.prewarm();
-        });
+        let finished = FinishedInstance(Some(Arc::clone(self)));
+        defer(move || finished.recycle());
     }
 
     /// Creates an instance for the next call, if one is likely.

@@ -47,6 +47,7 @@ use crate::{
     prewarm::CallInterval,
     tiering::{TierCompiler, TierState, TierUp},
     version::WasmVersion,
+    written_pages::PageScanner,
 };
 
 /// Why the runtime cannot start. The machine or the settings are at fault.
@@ -110,6 +111,7 @@ pub struct WasmRuntime {
     guest_handles: GuestHandles,
     pub(crate) memory_budget: Arc<LinearMemoryBudget>,
     idle_instances: Arc<IdleInstances>,
+    page_scanner: Option<PageScanner>,
     concurrency: Mutex<HashMap<FunctionName, Weak<Semaphore>>>,
     /// The code of all versions in use. Versions with the same artifact share one file and one mapping.
     loaded: Mutex<HashMap<Digest, Weak<LinkedGuest>>>,
@@ -135,6 +137,7 @@ impl WasmRuntime {
         let cache = CodeCache::open(cache_dir.clone(), config.compiled_bytes, config.disk_reserve)
             .map_err(|error| WasmStartError::Folder { folder: cache_dir, reason: error.to_string() })?;
         let dirty_scan = config.pagemap_scan.then(DirtyScan::detect).flatten();
+        let page_scanner = dirty_scan.as_ref().map(DirtyScan::scanner);
         let config = Config { keep_resident: config.slot_resident(MemoryLimit::new().bytes()), ..config };
         let engines = build_engines(&config, dirty_scan.is_some())?;
         warn_without_executable_memory(&engines);
@@ -171,6 +174,7 @@ impl WasmRuntime {
             guest_handles,
             memory_budget,
             idle_instances,
+            page_scanner,
             concurrency: Mutex::default(),
             loaded: Mutex::default(),
         }))
@@ -202,6 +206,11 @@ impl WasmRuntime {
     /// The linear memory of all live instances, in bytes.
     pub fn memory_in_use(&self) -> u64 {
         self.memory_budget.used()
+    }
+
+    /// How often the instance of a script was reset; `None` if this kernel does not allow that.
+    pub fn instance_resets(&self) -> Option<u64> {
+        self.page_scanner.map(|_| self.memory_budget.resets.load(std::sync::atomic::Ordering::Relaxed))
     }
 
     /// How often guests have grown their memory, which takes a system call each time.
@@ -286,6 +295,7 @@ impl WasmRuntime {
         );
         if let LinkedGuest::Snapshot(snapshot) = &*linked {
             template.snapshot = MappedSnapshot::new(snapshot.pre.component());
+            template.page_scanner = self.page_scanner.filter(|_| reuse <= 1);
         }
         Arc::new_cyclic(|this| WasmVersion {
             this: this.clone(),

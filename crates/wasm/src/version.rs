@@ -213,9 +213,8 @@ impl WasmVersion {
         if let Some(instance) = instance
             && failure.is_none()
             && let Some(finished) = self.keep_if_reusable(instance)
-            && is_quick
         {
-            self.defer_cleanup(finished);
+            if is_quick { self.defer_cleanup(finished) } else { drop(self.keep_if_reset(finished)) }
         }
         // In this order, because the next call with a permit needs the concurrency permit at once.
         drop(concurrency_permit);
@@ -378,6 +377,15 @@ impl WasmVersion {
     /// Keeps an instance that may serve another call, and returns any other.
     fn keep_if_reusable(&self, instance: GuestInstance) -> Option<GuestInstance> {
         if instance.served_calls >= self.reuse {
+            return Some(instance);
+        }
+        self.keep_idle(instance);
+        None
+    }
+
+    /// Keeps an instance that can be reset, unless memory is short. Returns any other.
+    pub(crate) fn keep_if_reset(&self, mut instance: GuestInstance) -> Option<GuestInstance> {
+        if !(self.template.memory_budget.is_half_free() && instance.reset(&self.template)) {
             return Some(instance);
         }
         self.keep_idle(instance);

@@ -9,6 +9,7 @@ mod library; // runs the tests in `tests/library`
 mod modules; // the order of modules, and links between their formats
 mod outgoing; // `fetch` to a real server
 mod refusals; // what a deploy refuses
+mod resets; // instances that serve further calls
 mod snapshots; // what a snapshot may contain
 mod state_requests; // requests to a store, beside timers and the end of a call
 mod v8; // what only that engine has, and its bad input

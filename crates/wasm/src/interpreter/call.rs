@@ -1,5 +1,6 @@
 //! Calls a snapshot, and gives it the request and the response of its call. The interface is defined in
 //! `crates/js/engine/wit/interpreter.wit`.
+#![allow(unsafe_code, reason = "an entry point knows the memory of its store")]
 
 use http::{HeaderMap, StatusCode, header::HOST, uri::Scheme};
 use http_body_util::BodyExt as _;
@@ -14,11 +15,12 @@ use wasmtime_wasi_http::{WasiBody, p2::body::HostIncomingBody};
 
 use super::{
     message::{HeaderList, encode_headers, parse_headers, whole_body},
+    reset::{ResetPolicy, ResettableMemory},
     state_request::{self, StateRequests},
 };
 use crate::{
     guest_state::to_wasi_body,
-    host::Host,
+    host::{Host, StoreTemplate},
     instance::{ReplySlot, request_body_error},
 };
 
@@ -27,16 +29,23 @@ const INTERFACE: &str = "onrush:interpreter/call";
 /// The function that serves a call, in the interpreter's code and in a function's component.
 pub(super) const ENTRY_POINT: &str = "serve";
 
+/// The function of a component that returns an empty list at the start of its memory.
+pub(super) const LOCATOR: &str = "locate-memory";
+
 type Context<'a> = StoreContextMut<'a, Host>;
 
 /// A function's component with all imports resolved.
 pub(crate) struct LinkedSnapshot {
     pub(crate) pre: InstancePre<Host>,
     entry_point: ComponentExportIndex,
+    reset: ResetPolicy,
 }
 
 /// The entry point of an instance.
-pub(crate) struct SnapshotEntry(Func);
+pub(crate) struct SnapshotEntry {
+    function: Func,
+    memory: Option<ResettableMemory>,
+}
 
 /// What a snapshot can ask for while it serves a call.
 pub(crate) struct SnapshotCall {
@@ -52,16 +61,31 @@ pub(crate) struct SnapshotCall {
 impl LinkedSnapshot {
     pub(super) fn new(pre: InstancePre<Host>) -> wasmtime::Result<Self> {
         let entry_point = pre.component().get_export_index(None, ENTRY_POINT).context("no entry point")?;
-        Ok(Self { pre, entry_point })
+        Ok(Self { pre, entry_point, reset: ResetPolicy::default() })
     }
 
-    pub(crate) async fn instantiate(&self, store: &mut Store<Host>) -> wasmtime::Result<SnapshotEntry> {
+    pub(crate) async fn instantiate(
+        &self,
+        template: &StoreTemplate,
+        store: &mut Store<Host>,
+    ) -> wasmtime::Result<SnapshotEntry> {
         let instance = self.pre.instantiate_async(&mut *store).await?;
-        instance.get_func(store, self.entry_point).map(SnapshotEntry).context("no entry point")
+        let locator = |store: &mut Store<Host>| instance.get_func(store, LOCATOR).context("no locator");
+        let memory = self.reset.track(template, store, locator).await?;
+        Ok(SnapshotEntry { function: instance.get_func(store, self.entry_point).context("no entry point")?, memory })
     }
 }
 
 impl SnapshotEntry {
+    /// Returns whether the memory is as that of a new instance.
+    pub(crate) fn restore_memory(&self, store: &mut Store<Host>, max_bytes: u64) -> bool {
+        let Some(memory) = &self.memory else { return false };
+        // This panics for the store of another instance.
+        let _type = self.function.ty(&*store);
+        // SAFETY: the store has the entry point, and therefore its memory.
+        unsafe { memory.restore(store, max_bytes) }
+    }
+
     pub(crate) async fn serve(
         &self,
         store: &mut Store<Host>,
@@ -74,7 +98,7 @@ impl SnapshotEntry {
             SnapshotCall { headers: head.headers, body: Some(body), reply, body_read: None, state_requests: None };
         store.data_mut().snapshot_call = Some(call);
 
-        let entry_point = self.0.typed::<(&str, &str), ()>(&*store)?;
+        let entry_point = self.function.typed::<(&str, &str), ()>(&*store)?;
         let outcome = entry_point.call_async(&mut *store, (head.method.as_str(), &url)).await;
         let call = store.data_mut().snapshot_call.take();
         *store.data_mut().held_bodies() = None;

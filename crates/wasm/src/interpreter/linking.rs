@@ -9,17 +9,17 @@ use std::collections::HashMap;
 use wasm_encoder::{
     Alias, CanonicalFunctionSection, CanonicalOption, CodeSection, Component, ComponentAliasSection,
     ComponentExportKind, ComponentExportSection, ComponentImportSection, ComponentTypeRef, ComponentTypeSection,
-    ConstExpr, CoreTypeSection, DataSection, ElementSection, Elements, EntityType, ExportKind, ExportSection, Function,
-    FunctionSection, ImportSection, InstanceSection, MemorySection, Module, ModuleArg, ModuleSection, PrimitiveValType,
-    RawSection, RefType, TableSection, TableType, TypeSection, ValType,
+    ComponentValType, ConstExpr, CoreTypeSection, DataSection, ElementSection, Elements, EntityType, ExportKind,
+    ExportSection, Function, FunctionSection, ImportSection, InstanceSection, MemorySection, Module, ModuleArg,
+    ModuleSection, PrimitiveValType, RawSection, RefType, TableSection, TableType, TypeSection, ValType,
 };
 use wasmparser::{Parser, Payload};
 use wasmtime::{bail, error::Context as _};
 
 use super::{
-    call::ENTRY_POINT,
+    call::{ENTRY_POINT, LOCATOR},
     snapshot::MemoryImage,
-    split::{CodeInterface, HOST_INSTANCE, MEMORY_EXPORT, MEMORY_INSTANCE, memory_type, section_bytes},
+    split::{CodeInterface, HOST_INSTANCE, MEMORY_EXPORT, MEMORY_INSTANCE, RESET_GLOBALS, memory_type, section_bytes},
 };
 
 /// The name under which a function's component imports the interpreter's code.
@@ -61,7 +61,7 @@ impl Linking {
         let mut builder = Builder::default();
         builder.copy_imports(interpreter)?;
         builder.instantiate_code(code)?;
-        builder.export_entry_point();
+        builder.export_functions();
         Ok(Self { sections: builder.component.finish().split_off(Component::HEADER.len()) })
     }
 
@@ -133,17 +133,24 @@ impl Builder {
         Ok(take_index(&mut self.core_functions))
     }
 
-    fn export_entry_point(&mut self) {
+    fn export_functions(&mut self) {
         let mut types = ComponentTypeSection::new();
         types.function().params([("method", PrimitiveValType::String), ("url", PrimitiveValType::String)]).result(None);
+        types.defined_type().list(PrimitiveValType::U8);
+        types.function().params::<_, PrimitiveValType>([]).result(Some(ComponentValType::Type(self.types + 1)));
         self.component.section(&types);
 
-        let function = self.alias_core_function(RUNNING_CODE, ENTRY_POINT);
+        let entry_point = self.alias_core_function(RUNNING_CODE, ENTRY_POINT);
         let realloc = self.alias_core_function(RUNNING_CODE, REALLOC);
+        let reset_globals = CanonicalOption::PostReturn(self.alias_core_function(RUNNING_CODE, RESET_GLOBALS));
+        let locator = self.alias_core_function(MEMORY, LOCATOR);
+        let mut functions = CanonicalFunctionSection::new();
+        functions.lift(entry_point, self.types, [&canonical_options(realloc)[..], &[reset_globals]].concat());
+        functions.lift(locator, self.types + 2, [CanonicalOption::Memory(0)]);
         let mut exports = ComponentExportSection::new();
         exports.export(ENTRY_POINT, ComponentExportKind::Func, self.functions, None);
-        self.component.section(CanonicalFunctionSection::new().lift(function, self.types, canonical_options(realloc)));
-        self.component.section(&exports);
+        exports.export(LOCATOR, ComponentExportKind::Func, self.functions + 1, None);
+        self.component.section(&functions).section(&exports);
     }
 
     fn find_interface(&self, name: &str) -> wasmtime::Result<u32> {
@@ -175,31 +182,35 @@ const fn take_index(count: &mut u32) -> u32 {
     *count - 1
 }
 
-/// A module whose only type is the allocator's.
+/// A module with the types of the allocator and of the locator.
 fn start_module() -> Module {
     let mut types = TypeSection::new();
     types.ty().function([ValType::I32; 4], [ValType::I32]);
+    types.ty().function([], [ValType::I32]);
     let mut module = Module::new();
     module.section(&types);
     module
 }
 
-/// The memory, and an allocator that calls the one in its table.
+/// The memory, an allocator that calls the one in its table, and the locator.
 fn memory_module(image: &MemoryImage) -> Module {
     let mut realloc = Function::new([]);
     realloc.instructions().local_get(0).local_get(1).local_get(2).local_get(3).i32_const(0).call_indirect(0, 0).end();
+    // Its list is described at address 0. That is the far end of the stack, where a new instance has zeros.
+    let mut locator = Function::new([]);
+    locator.instructions().i32_const(0).end();
     let mut exports = ExportSection::new();
-    exports.export(MEMORY_EXPORT, ExportKind::Memory, 0);
+    exports.export(LOCATOR, ExportKind::Func, 1).export(MEMORY_EXPORT, ExportKind::Memory, 0);
     exports.export(TABLE, ExportKind::Table, 0).export(REALLOC, ExportKind::Func, 0);
     let address = ConstExpr::i32_const(i32::try_from(image.start).unwrap_or(i32::MAX));
 
     let mut module = start_module();
     module
-        .section(FunctionSection::new().function(0))
+        .section(FunctionSection::new().function(0).function(1))
         .section(TableSection::new().table(TABLE_TYPE))
         .section(MemorySection::new().memory(memory_type(image.pages)))
         .section(&exports)
-        .section(CodeSection::new().function(&realloc))
+        .section(CodeSection::new().function(&realloc).function(&locator))
         .section(DataSection::new().active(0, &address, image.bytes.iter().copied()));
     module
 }

@@ -1,12 +1,16 @@
-//! Separates an interpreter's code from its memory: its main module becomes one that imports the memory.
+//! Separates an interpreter's code from its memory: its main module becomes one that imports the memory, and that
+//! keeps no other state between two calls.
 
 use std::ops::Range;
 
 use wasm_encoder::{
-    EntityType, ImportSection, MemoryType, Module, ModuleType, RawSection,
+    Encode as _, EntityType, ExportKind, Function, ImportSection, MemoryType, Module, ModuleType, RawSection,
+    SectionId,
     reencode::{Reencode as _, RoundtripReencoder},
 };
-use wasmparser::{Data, DataKind, ExternalKind, Operator, Parser, Payload, TypeRef};
+use wasmparser::{
+    BinaryReader, Data, DataKind, ExternalKind, FunctionBody, Global, Operator, Parser, Payload, TypeRef,
+};
 use wasmtime::{bail, error::Context as _};
 
 use super::{linking::Linking, snapshot::MemoryImage};
@@ -17,6 +21,9 @@ pub(super) const MEMORY_EXPORT: &str = "memory";
 
 /// The code imports its functions from here, by their positions. Each instantiation looks up all these names.
 pub(super) const HOST_INSTANCE: &str = "host";
+
+/// The function that is added to the code, and sets its globals to their initial values.
+pub(super) const RESET_GLOBALS: &str = "reset-globals";
 
 pub(super) struct SplitInterpreter {
     /// The memory of a new instance.
@@ -61,28 +68,72 @@ struct MainModule {
     interface: CodeInterface,
     /// The type of each function, imports first.
     function_types: Vec<u32>,
+    /// The number of types, and so the index of that of [`RESET_GLOBALS`].
+    type_count: u32,
+    reset_globals: Function,
     image: MemoryImage,
 }
 
 impl MainModule {
     fn parse(module: &[u8]) -> wasmtime::Result<Self> {
         let image = MemoryImage { pages: 0, start: 0, bytes: Vec::new() };
-        let mut main =
-            Self { code: Module::new(), interface: CodeInterface::default(), function_types: Vec::new(), image };
+        let mut main = Self {
+            code: Module::new(),
+            interface: CodeInterface::default(),
+            function_types: Vec::new(),
+            type_count: 0,
+            reset_globals: Function::new([]),
+            image,
+        };
         for payload in Parser::new(0).parse_all(module) {
             let payload = payload?;
             let section = payload.as_section();
             if let (true, Some((id, range))) = (main.read_section(payload)?, section) {
-                main.code.section(&RawSection { id, data: section_bytes(module, &range)? });
+                let data = main.add_reset_globals(id, section_bytes(module, &range)?)?;
+                main.code.section(&RawSection { id, data: &data });
             }
         }
         Ok(main)
+    }
+
+    /// The section with what it says about [`RESET_GLOBALS`] as its last entry.
+    fn add_reset_globals(&mut self, id: u8, section: &[u8]) -> wasmtime::Result<Vec<u8>> {
+        let mut entry = Vec::new();
+        if id == SectionId::Type as u8 {
+            // A function without parameters and results.
+            entry.extend([0x60, 0, 0]);
+            self.interface.module_type.ty().function([], []);
+        } else if id == SectionId::Function as u8 {
+            self.type_count.encode(&mut entry);
+        } else if id == SectionId::Export as u8 {
+            RESET_GLOBALS.encode(&mut entry);
+            ExportKind::Func.encode(&mut entry);
+            self.function_types.len().encode(&mut entry);
+            self.interface.module_type.export(RESET_GLOBALS, EntityType::Function(self.type_count));
+        } else if id == SectionId::Code as u8 {
+            self.reset_globals.instructions().end();
+            self.reset_globals.encode(&mut entry);
+        } else {
+            return Ok(section.to_vec());
+        }
+        let (mut reader, mut count) = (BinaryReader::new(section, 0), Vec::new());
+        (reader.read_var_u32()? + 1).encode(&mut count);
+        Ok([&count, reader.read_bytes(reader.bytes_remaining())?, &entry].concat())
+    }
+
+    fn add_global(&mut self, index: u32, global: &Global<'_>) -> wasmtime::Result<()> {
+        if global.ty.mutable {
+            let initial = RoundtripReencoder.instruction(global.init_expr.get_operators_reader().read()?)?;
+            self.reset_globals.instruction(&initial).instructions().global_set(index);
+        }
+        Ok(())
     }
 
     /// Returns whether the section belongs to the code as it is.
     fn read_section(&mut self, payload: Payload<'_>) -> wasmtime::Result<bool> {
         match payload {
             Payload::TypeSection(types) => {
+                self.type_count = types.count();
                 for function in types.into_iter_err_on_gc_types() {
                     self.interface.module_type.ty().func_type(&RoundtripReencoder.func_type(function?)?);
                 }
@@ -95,6 +146,10 @@ impl MainModule {
                 self.image.pages = memories.into_iter().next().context("no memory")??.initial;
                 return Ok(false);
             }
+            Payload::GlobalSection(globals) => {
+                (0..).zip(globals).try_for_each(|(index, global)| self.add_global(index, &global?))?;
+            }
+            Payload::CodeSectionEntry(body) => check_code(&body)?,
             Payload::ExportSection(exports) => exports.into_iter().try_for_each(|export| self.add_export(export?))?,
             Payload::DataSection(segments) => {
                 return segments.into_iter().try_for_each(|segment| self.add_data(&segment?)).map(|()| false);
@@ -150,5 +205,59 @@ impl MainModule {
         self.image.bytes.resize(offset.context("data segments are out of order")?, 0);
         self.image.bytes.extend_from_slice(segment.data);
         Ok(())
+    }
+}
+
+/// Refuses code that changes what a reset does not restore.
+fn check_code(body: &FunctionBody<'_>) -> wasmtime::Result<()> {
+    use Operator::{ElemDrop, TableCopy, TableFill, TableGrow, TableInit, TableSet};
+    for operator in body.get_operators_reader()? {
+        if let operator @ (TableSet { .. }
+        | TableGrow { .. }
+        | TableFill { .. }
+        | TableCopy { .. }
+        | TableInit { .. }
+        | ElemDrop { .. }) = operator?
+        {
+            bail!("the code changes a table: {operator:?}");
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use wasmtime::{Engine, Instance, Memory, Store};
+
+    use super::*;
+
+    fn parse(code: &str) -> wasmtime::Result<MainModule> {
+        let text = format!(
+            r#"(module (import "a" "b" (func)) (memory 1) (table 1 funcref)
+                (global i32 (i32.const 1)) (global $count (mut i64) (i64.const 7))
+                (func (export "next") (result i64) {code} global.get $count))"#
+        );
+        MainModule::parse(&wat::parse_str(text).unwrap())
+    }
+
+    #[test]
+    fn globals_get_their_initial_values_again() {
+        let code = parse("(global.set $count (i64.add (global.get $count) (i64.const 1)))").unwrap().code.finish();
+        let mut store = Store::new(&Engine::default(), ());
+        let module = wasmtime::Module::new(store.engine(), code).unwrap();
+        let memory = Memory::new(&mut store, wasmtime::MemoryType::new(1, None).unwrap()).unwrap();
+        let imports = [wasmtime::Func::wrap(&mut store, || ()).into(), memory.into()];
+        let instance = Instance::new(&mut store, &module, &imports).unwrap();
+        let next = instance.get_typed_func::<(), i64>(&mut store, "next").unwrap();
+
+        assert_eq!([next.call(&mut store, ()).unwrap(), next.call(&mut store, ()).unwrap()], [8, 9]);
+        instance.get_typed_func::<(), ()>(&mut store, RESET_GLOBALS).unwrap().call(&mut store, ()).unwrap();
+        assert_eq!(next.call(&mut store, ()).unwrap(), 8);
+    }
+
+    #[test]
+    fn code_that_changes_a_table_is_refused() {
+        let error = parse("(table.set (i32.const 0) (ref.null func))").err().unwrap();
+        assert!(error.to_string().contains("changes a table"), "{error}");
     }
 }
