@@ -1,5 +1,7 @@
 //! The interface of key-value stores.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use onrush_types::{Label, StoreName};
 
@@ -44,6 +46,19 @@ pub trait KeyValueStore: Send + Sync + 'static {
         keys: &[Key],
         consistency: Consistency,
     ) -> Result<Vec<Option<Entry>>, StoreError>;
+
+    /// Like [`Self::get`], but an entry may be as it was up to `max_age` ago.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    async fn get_recent(
+        &self,
+        store: &StoreName,
+        keys: &[Key],
+        _max_age: Duration,
+    ) -> Result<Vec<Option<Entry>>, StoreError> {
+        self.get(store, keys, Consistency::Fresh).await
+    }
 
     /// Some keys of a store, in order.
     ///

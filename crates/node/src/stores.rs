@@ -104,7 +104,10 @@ pub(crate) fn build_cluster_state(
     platform: PlatformHandle,
 ) -> ClusterState {
     ClusterState {
-        keys: disks.guard(ReplicatedStore::new(Arc::clone(host), StoreGroup::Keys)),
+        keys: onrush_store_api::RecentKeys::wrap(
+            disks.guard(ReplicatedStore::new(Arc::clone(host), StoreGroup::Keys)),
+            Arc::clone(&context.clock),
+        ),
         objects: Some(objects.clone()),
         clock: Arc::clone(&context.clock),
         platform,

@@ -32,6 +32,11 @@ impl StepName {
         Self { kind, method: None, target: function }
     }
 
+    /// A read of a key in this store.
+    pub fn of_key_read(store: &str) -> Self {
+        Self::of_request(StepKind::Keys, &Method::GET, store)
+    }
+
     /// A request to another host. Its path and its query may contain credentials, and are left out.
     pub fn of_fetch(method: &Method, uri: &Uri) -> Self {
         Self::of_request(StepKind::Fetch, method, uri.host().unwrap_or_default())

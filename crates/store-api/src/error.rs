@@ -8,7 +8,7 @@ use serde_json::json;
 
 /// The response for an error, in the form of all errors of the API. A condition that does not hold is 412, with the
 /// present revision as `etag`.
-pub(crate) fn error_response(error: &StoreError) -> Response<Body> {
+pub fn error_response(error: &StoreError) -> Response<Body> {
     let code = error.code();
     let document = json!({ "code": code.name(), "message": error.to_string() }).to_string();
     let mut response = Response::new(Body::whole(document));

@@ -15,7 +15,8 @@
 //! | `DELETE objects/STORE/KEY` | deletes the object |
 //! | `GET objects/STORE?prefix=P&after=KEY&limit=N` | objects in order, as JSON |
 //!
-//! Reads are linearizable unless they say `consistency=local`. Conditions and ranges are those of RFC 9110.
+//! Reads are linearizable unless they say `consistency=local` or `cache_ttl=30s`.
+//! Conditions and ranges are those of RFC 9110.
 
 use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use onrush_invoke::{Body, headers::depth::header_depth};

@@ -2,6 +2,7 @@
 
 mod atomic; // changes of several keys, all or nothing
 mod list; // several keys in one response
+mod read; // reads by name, and how old their values may be
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode, header, request::Parts};
@@ -9,6 +10,7 @@ use onrush_invoke::Body;
 use onrush_kv::{Change, Condition, Entry, Key, StoreError, Write, Written};
 use onrush_types::{Code, StoreName, to_millis};
 
+pub use self::read::KeyRead;
 use crate::{
     Preconditions, StateAccess, Validators,
     http_api::{is_read, method_not_allowed, refuse_partial_put},
@@ -42,7 +44,9 @@ pub(crate) async fn answer(
     let key = parse_key(&key)?;
     let (parts, body) = request.into_parts();
     let change = match parts.method {
-        Method::GET | Method::HEAD => return read(access, &store, key, parameters, &parts).await,
+        Method::GET | Method::HEAD => {
+            return entry_response(&KeyRead::new(store, key, parameters)?.run(&*access.state.keys).await?, &parts);
+        }
         Method::PUT => {
             let expires_ms = expiry(access, &mut parameters)?;
             Change::Set { value: receive_value(&parts.headers, body).await?, expires_ms }
@@ -89,21 +93,6 @@ async fn write(
         }
         None => conditions.write(keys, store, &key, change, |entry| Ok(Validators::new(entry.revision, None))).await,
     }
-}
-
-async fn read(
-    access: &StateAccess,
-    store: &StoreName,
-    key: Key,
-    mut parameters: Parameters,
-    request: &Parts,
-) -> Result<Response<Body>, StoreError> {
-    let consistency = parameters.take_consistency()?;
-    parameters.finish("consistency")?;
-    let entries = access.state.keys.get(store, std::slice::from_ref(&key), consistency).await?;
-    let missing = || StoreError::new(Code::NotFound, format!("store {store} has no key {key:?}"));
-    let entry = entries.into_iter().next().flatten().ok_or_else(missing)?;
-    entry_response(&entry, request)
 }
 
 /// When a value with the requested time to live expires.

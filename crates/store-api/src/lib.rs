@@ -23,6 +23,7 @@ mod peeked_body; // the beginning of a body
 mod platform; // requests of functions for calls and workflows
 mod preconditions; // conditions of reads and writes
 mod query; // paths and parameters of requests
+mod recent_keys; // values for reads that allow a maximum age
 mod selection; // what a read returns, by its conditions and its range
 mod sign_request; // requests for signed URLs
 mod signed_objects; // requests with signed URLs
@@ -36,13 +37,15 @@ mod upload_type; // the media type of an upload
 pub use self::{
     access::{CALL_BODIES_STORE, ClusterState, StateAccess, StoreScope, refuse_internal_store},
     body_checks::{BodyChecks, verify_body},
+    error::error_response,
     held_bodies::HeldBodies,
     http_api::answer,
-    keys::{MAX_VALUE_BYTES, read_value},
+    keys::{KeyRead, MAX_VALUE_BYTES, read_value},
     object_headers::ObjectHeaders,
     object_store::{NewObject, ObjectInfo, ObjectName, ObjectPage, ObjectStore, UrlKey},
     platform::{CacheProvider, CallingFunction, Platform, PlatformAccess, PlatformHandle},
     preconditions::{Preconditions, Validators},
+    recent_keys::RecentKeys,
     selection::Selection,
     signed_objects::SignedObjects,
     signed_url::UrlGrant,

@@ -66,6 +66,11 @@ impl GuestState {
         }
     }
 
+    /// What the function may use of the stores, if anything.
+    pub(crate) fn access(&self) -> Option<&StateAccess> {
+        self.stores.as_ref().ok()
+    }
+
     /// Opens a key-value store.
     ///
     /// # Errors

@@ -201,6 +201,10 @@ impl Host {
         self.hooks.start_step(name)
     }
 
+    pub(crate) fn guest_state(&self) -> &GuestState {
+        &self.hooks.state
+    }
+
     /// See [`CallLife::begin_effect`].
     pub(crate) fn begin_effect(&self) -> Result<(), CallStopped> {
         self.hooks.begin_effect()

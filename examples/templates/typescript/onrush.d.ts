@@ -146,7 +146,7 @@ type KVAtomicEntry<Key = string> =
   | ({ delete: Key } & Partial<KVCondition>)
   | ({ check: Key } & KVCondition);
 
-/** `cacheTtl` has no effect. */
+/** With `cacheTtl`, the value may be up to that many seconds old, and most reads need no other node. */
 type KVType<Type> = Type | { type: Type; cacheTtl?: number };
 type KVTextType = "text" | { type?: "text"; cacheTtl?: number };
 type KVResult<Value, Shape> = Shape extends "entry"

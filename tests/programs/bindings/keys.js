@@ -14,6 +14,16 @@ export const keyTests = ({ MY_DATA: kv }) => ({
     equal([entry, typeof revision], [{ value: { a: "ü" }, metadata: null, cacheStatus: null }, "number"]);
   },
 
+  async "a read with cacheTtl sees the writes of its node"() {
+    const read = async () => [await kv.get("aged", { cacheTtl: 60 }), ...(await kv.get(["aged"], { cacheTtl: 60 })).values()];
+    await kv.delete("aged");
+    equal(await read(), [null, null]);
+    await kv.put("aged", "1");
+    equal(await read(), ["1", "1"]);
+    await kv.increment("aged");
+    equal((await kv.getWithMetadata("aged", { type: "json", cacheTtl: 60 })).value, 2);
+  },
+
   async "views, streams and empty values are stored"() {
     await kv.put("view", new Uint8Array([0, 255, 1, 2]).subarray(1, 3));
     equal(await kv.get("view", "arrayBuffer"), [255, 1]);

@@ -14,8 +14,8 @@ use onrush_store_api::documents::{AtomicRequest, AtomicResult, ListedKeys, Liste
 use serde::Deserialize;
 
 use self::parameters::{
-    Checksum, EtagConditions, Grant, IfModifiedSince, IfUnmodifiedSince, Page, Range, ReadConsistency, StoredHeaders,
-    Ttl, Values,
+    CacheTtl, Checksum, EtagConditions, Grant, IfModifiedSince, IfUnmodifiedSince, Page, Range, ReadConsistency,
+    StoredHeaders, Ttl, Values,
 };
 use super::{
     calls::{forbid_scripts, request_body},
@@ -89,7 +89,7 @@ async fn list_stores(State(api): State<Arc<Api>>) -> JsonResult<Vec<StoreView>> 
 /// Lists the keys of a store in order, or reads several keys.
 #[utoipa::path(
     get, path = "/v1/keys/{store}",
-    params(Page, Values, ReadConsistency),
+    params(Page, Values, ReadConsistency, CacheTtl),
     responses((status = 200, body = ListedKeys), Errors<400, 404, 503>),
 )]
 async fn list_keys(request: StoreRequest) -> Result<Response, ApiError> {
@@ -109,7 +109,7 @@ async fn change_keys(request: StoreRequest) -> Result<Response, ApiError> {
 /// Returns the value of a key.
 #[utoipa::path(
     get, path = "/v1/keys/{store}/{*key}",
-    params(ReadConsistency, EtagConditions, Range),
+    params(ReadConsistency, CacheTtl, EtagConditions, Range),
     responses(
         (status = 200, description = "The value", body = Value, content_type = "*/*",
             headers(("etag" = String, description = "Changes with each write"))),

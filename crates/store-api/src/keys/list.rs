@@ -4,10 +4,10 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::future::try_join_all;
 use http::Response;
 use onrush_invoke::Body;
-use onrush_kv::{Consistency, Entry, Key, KeyPage, StoreError};
+use onrush_kv::{Entry, Key, KeyPage, StoreError};
 use onrush_types::StoreName;
 
-use super::MAX_VALUE_BYTES;
+use super::{MAX_VALUE_BYTES, read::Freshness};
 use crate::{
     StateAccess,
     documents::{ListedKey, ListedKeys},
@@ -30,13 +30,14 @@ pub(super) async fn respond(
     mut parameters: Parameters,
 ) -> Result<Response<Body>, StoreError> {
     let names = parameters.take_all("key");
-    let consistency = parameters.take_consistency()?;
     let has_values = !names.is_empty() || parameters.take_flag("values")?;
     let page = if names.is_empty() {
+        let consistency = parameters.take_consistency()?;
         access.state.keys.list(store, &parameters.into_list_range()?, consistency).await?
     } else {
-        parameters.finish("key and consistency")?;
-        read_named(access, store, &names, consistency).await?
+        let freshness = Freshness::take(&mut parameters)?;
+        parameters.finish("key, consistency and cache_ttl")?;
+        read_named(access, store, &names, freshness).await?
     };
 
     let keys = page.entries.iter().map(|(key, entry)| describe_key(key, entry, has_values)).collect();
@@ -48,7 +49,7 @@ async fn read_named(
     access: &StateAccess,
     store: &StoreName,
     names: &[String],
-    consistency: Consistency,
+    freshness: Freshness,
 ) -> Result<KeyPage, StoreError> {
     if names.len() > MAX_NAMED_KEYS {
         return Err(bad_request(format!("{} keys in one request: expected at most {MAX_NAMED_KEYS}", names.len())));
@@ -58,7 +59,7 @@ async fn read_named(
     let mut page = KeyPage::default();
     let mut bytes = 0;
     for chunk in keys.chunks(KEYS_PER_READ * CONCURRENT_READS) {
-        let reads = chunk.chunks(KEYS_PER_READ).map(|some| access.state.keys.get(store, some, consistency));
+        let reads = chunk.chunks(KEYS_PER_READ).map(|some| freshness.get(&*access.state.keys, store, some));
         let entries = try_join_all(reads).await?;
         for (key, entry) in chunk.iter().zip(entries.into_iter().flatten()) {
             let Some(entry) = entry else { continue };

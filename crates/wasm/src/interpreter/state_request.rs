@@ -1,11 +1,14 @@
 //! A snapshot's requests to the cluster's state, whose two bodies are in memory.
 
-use std::future::ready;
+use std::{collections::VecDeque, future::ready, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::{FutureExt as _, future::BoxFuture};
 use http::Request;
 use http_body_util::BodyExt as _;
+use onrush_runtime::{StepEnd, StepName};
+use onrush_store_api::{KeyRead, error_response};
 use tokio::task::{JoinError, JoinSet};
 use wasmtime::{
     StoreContextMut,
@@ -43,16 +46,17 @@ struct StateResponse {
 /// The requests of one call, with their ids. Dropping it cancels them.
 #[derive(Default)]
 pub(super) struct StateRequests {
-    /// Each has its own task, so that a guest that computes does not hold what other requests wait for.
+    /// Each that has to wait has its own task, so that a guest that computes does not hold what other requests wait for.
     running: JoinSet<(u32, Outcome)>,
-    finished: Option<Result<(u32, Outcome), JoinError>>,
+    finished: VecDeque<Result<(u32, Outcome), JoinError>>,
 }
 
 #[async_trait]
 impl Pollable for StateRequests {
     async fn ready(&mut self) {
-        if self.finished.is_none() {
-            self.finished = self.running.join_next().await;
+        if self.finished.is_empty() {
+            let next = self.running.join_next().await;
+            self.finished.extend(next);
         }
     }
 }
@@ -65,7 +69,7 @@ pub(super) fn add_to_linker(linker: &mut LinkerInstance<'_, Host>, max_header_by
         Box::new(async move {
             let requests = open_requests(store.data_mut())?;
             let StateRequests { running, finished } = store.data_mut().table().get_mut(&requests)?;
-            let next = match finished.take() {
+            let next = match finished.pop_front() {
                 None if may_wait => running.join_next().await,
                 None => running.try_join_next(),
                 finished => finished,
@@ -89,25 +93,67 @@ fn open_requests(host: &mut Host) -> wasmtime::Result<Resource<StateRequests>> {
 }
 
 fn start(host: &mut Host, arguments: StartArguments, max_header_bytes: usize) -> wasmtime::Result<()> {
-    let (id, method, path, list, body, needs_headers) = arguments;
+    let (id, method, path, list, _, needs_headers) = &arguments;
+    let (id, is_plain_read) = (*id, method == "GET" && list.is_empty());
+    let read = if is_plain_read { read_key(host, path, *needs_headers) } else { None };
+    let (outcome, receive) = match read {
+        Some(mut read) => ((&mut read).now_or_never(), read),
+        None => (None, send_request(host, arguments, max_header_bytes)?),
+    };
+
+    let requests = open_requests(host)?;
+    let StateRequests { running, finished } = host.table().get_mut(&requests)?;
+    ensure!(
+        running.len() + finished.len() < MAX_RUNNING,
+        "bug: more than {MAX_RUNNING} requests to the cluster's state"
+    );
+    match outcome {
+        Some(outcome) => finished.push_back(Ok((id, outcome))),
+        None => drop(running.spawn(receive.map(move |outcome| (id, outcome)))),
+    }
+    Ok(())
+}
+
+/// The most frequent request does without HTTP. `None` for any other one.
+fn read_key(host: &Host, path: &str, needs_headers: bool) -> Option<BoxFuture<'static, Outcome>> {
+    let access = host.guest_state().access()?;
+    let (read, keys) = (KeyRead::parse(access, path)?, Arc::clone(&access.state.keys));
+    let step = host.start_step(StepName::of_key_read(read.store_name()));
+    Some(Box::pin(async move {
+        let found = read.run(&*keys).await;
+        step.finish(found.as_ref().map_or_else(|error| StepEnd::Error(error.code()), |_| StepEnd::Status(200)));
+        Ok(match found {
+            Ok(entry) => {
+                let headers = needs_headers.then(|| format!("etag\n\"{}\"\n", entry.revision));
+                StateResponse { status: 200, headers: headers.unwrap_or_default().into_bytes(), body: entry.value }
+            }
+            Err(error) => {
+                let (head, body) = error_response(&error).into_parts();
+                let headers = if needs_headers { encode_headers(&head.headers) } else { Vec::new() };
+                StateResponse { status: head.status.as_u16(), headers, body: body.as_whole().unwrap_or_default() }
+            }
+        })
+    }))
+}
+
+fn send_request(
+    host: &mut Host,
+    arguments: StartArguments,
+    max_header_bytes: usize,
+) -> wasmtime::Result<BoxFuture<'static, Outcome>> {
+    let (_, method, path, list, body, needs_headers) = arguments;
     let request = match parse_headers(host, list, max_header_bytes)? {
         Some(headers) => new_request(&method, &path, headers, body).map_err(|error| error.to_string()),
         None => Err("a header has a character that HTTP does not allow".to_owned()),
     };
     let sent = request.map(|request| host.http().hooks.send_request(request, None, Box::new(ready(Ok(())))));
-    let receive = async move {
+    Ok(Box::pin(async move {
         let (response, _) = Box::into_pin(sent?).await.map_err(describe_error)?;
         let (head, body) = response.into_parts();
         let headers = if needs_headers { encode_headers(&head.headers) } else { Vec::new() };
         let body = body.collect().await.map_err(describe_error)?.to_bytes();
         Ok(StateResponse { status: head.status.as_u16(), headers, body })
-    };
-
-    let requests = open_requests(host)?;
-    let running = &mut host.table().get_mut(&requests)?.running;
-    ensure!(running.len() < MAX_RUNNING, "bug: more than {MAX_RUNNING} requests to the cluster's state");
-    running.spawn(async move { (id, receive.await) });
-    Ok(())
+    }))
 }
 
 fn new_request(method: &str, path: &str, headers: http::HeaderMap, body: Vec<u8>) -> http::Result<Request<WasiBody>> {

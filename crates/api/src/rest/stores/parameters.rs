@@ -41,6 +41,13 @@ pub(super) struct ReadConsistency {
 
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
+pub(super) struct CacheTtl {
+    /// For a read of keys by their names: how old a value may be, such as `30s`.
+    cache_ttl: Option<String>,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
 pub(super) struct Ttl {
     /// The time after which the key or object expires, such as `10m`.
     ttl: Option<String>,

@@ -50,9 +50,11 @@ export function createKvNamespace(store) {
    */
   const read = async (keys, options, wrap) => {
     const reader = options === undefined ? READERS.text : findReader(options);
-    if (Array.isArray(keys)) return readMany(storePath, keys, reader, wrap);
-    if (reader === READERS.text && !wrap) return await sendForText("GET", keyPath(keys), [], null, toTextOrNull);
-    return await sendSmall("GET", keyPath(keys), [], null, (status, content, list) => {
+    const age = typeof options === "object" ? toAgeParameter(options?.cacheTtl) : "";
+    if (Array.isArray(keys)) return readMany(`${storePath}?${age && `${age}&`}`, keys, reader, wrap);
+    const path = age ? `${keyPath(keys)}?${age}` : keyPath(keys);
+    if (reader === READERS.text && !wrap) return await sendForText("GET", path, [], null, toTextOrNull);
+    return await sendSmall("GET", path, [], null, (status, content, list) => {
       if (status === 404) return wrap ? wrap(null, null) : null;
       if (status !== 200) expectText(status, host.decodeText(content));
       return wrap ? wrap(reader(content), Number(getHeader(list, "etag")?.slice(1, -1))) : reader(content);
@@ -242,17 +244,17 @@ function readCondition(options) {
 }
 
 /**
- * @param {string} storePath
+ * @param {string} start The path and the query, up to the first key.
  * @param {string[]} keys
  * @param {Reader} reader
  * @param {(value: unknown, revision: number | null) => unknown} wrap
  */
-async function readMany(storePath, keys, reader, wrap = (value) => value) {
+async function readMany(start, keys, reader, wrap = (value) => value) {
   /** @type {Map<string, ListedKey>} */
   const found = new Map();
   await mapConcurrently(splitIntoRequests(keys), async (parameters) => {
     for (let rest = parameters; rest.length > 0; ) {
-      const page = await readPage(`${storePath}?${rest.join("&")}`);
+      const page = await readPage(start + rest.join("&"));
       for (const entry of page.keys) found.set(entry.key, entry);
       rest = page.more ? rest.slice(rest.indexOf(toKeyParameter(page.keys.at(-1)?.key)) + 1) : [];
     }
@@ -307,9 +309,15 @@ function readValue(entry, reader) {
 }
 
 /**
- * `cacheTtl` only permits stale values, and reads are always current.
- * @param {ReadOptions} options
+ * Nothing for a read that must be current.
+ * @param {number | null | undefined} seconds
  */
+function toAgeParameter(seconds) {
+  if (seconds === undefined || seconds === null || seconds === 0) return "";
+  return `cache_ttl=${formatSeconds("cacheTtl", seconds)}`;
+}
+
+/** @param {ReadOptions} options */
 function findReader(options) {
   const type = typeof options === "string" ? options : (readOptions(options, ["type", "cacheTtl"]).type ?? "text");
   if (Object.hasOwn(READERS, type)) return READERS[type];
