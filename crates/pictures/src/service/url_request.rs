@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     error::{PictureError, internal},
-    options::{Format, Options, SVG_TYPE, accepts},
+    options::{Format, Options, Output, SVG_TYPE, accepts},
     picture_url::PictureUrl,
 };
 
@@ -80,10 +80,21 @@ impl PictureService {
         }
         let own_url = format!("http://{}{}", request.authority, request.parts.uri.path());
         let subject = known.subject.clone().with_url(source_url.as_str()).with_url(&own_url).with_tags(&headers);
-        let job = new_job(request.spec, known.id, Some(output), subject);
-        let job = FunctionJob { function: request.function, job, mark, content };
+        let find = |output| {
+            let job = new_job(request.spec, known.id, Some(output), subject.clone());
+            let job = FunctionJob { function: request.function, job, mark: mark.clone(), content: content.clone() };
+            self.find(job, Box::pin(self.read_again(request, &source_url, known.id.digest)))
+        };
+        let mut found = find(output.clone()).await;
+        // The client has fonts of its own.
+        if matches!(&found, Err(PictureError::Refused(refusal)) if refusal.code == "missing_font")
+            && output.allows_original()
+            && ["*/*", "image/*"].iter().any(|range| accepts(&request.parts.headers, range))
+        {
+            found = Box::pin(find(Output { keeps_original: true, ..output })).await;
+        }
 
-        match self.find(job, Box::pin(self.read_again(request, &source_url, known.id.digest))).await {
+        match found {
             Ok(picture) => Ok(variant_response(request.parts, picture, headers, varies_by_accept)?),
             Err(PictureError::Refused(refusal)) if redirects_on_error && matches!(refusal.status, 413 | 415 | 422) => {
                 redirect_to_source(&source_url, request.authority, &headers).ok_or_else(|| refusal.into())
