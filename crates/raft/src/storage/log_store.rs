@@ -56,6 +56,8 @@ pub(crate) struct LogStore<S: StateMachine> {
     writer: IoWorker,
     reader: LogReader<S>,
     written: WrittenLog,
+    /// Whether `written.committed` waits for the next write.
+    has_new_commit: bool,
     size: LogSize,
     latency: WriteLatency,
     is_saving_vote: watch::Sender<bool>,
@@ -99,6 +101,7 @@ impl<S: StateMachine> LogStore<S> {
             writer,
             reader,
             written,
+            has_new_commit: false,
             size,
             latency: WriteLatency::default(),
             is_saving_vote: watch::Sender::new(false),
@@ -147,8 +150,15 @@ impl<S: StateMachine> LogStore<S> {
         })
     }
 
+    fn take_commit_row(&mut self) -> Option<RowChange> {
+        let id = self.written.committed.filter(|_| std::mem::take(&mut self.has_new_commit))?;
+        let stored = encode_stored(ClusterVersion::FIRST, &id.to_message());
+        Some(RowChange::Put(Table::Meta, COMMITTED_KEY.to_vec(), stored))
+    }
+
     /// Writes `changes` and then the watermark of `next`, which is the new state of the log once both succeed.
-    async fn write(&mut self, changes: Vec<RowChange>, mut next: WrittenLog) -> Result<(), StorageFault> {
+    async fn write(&mut self, mut changes: Vec<RowChange>, mut next: WrittenLog) -> Result<(), StorageFault> {
+        changes.extend(self.take_commit_row());
         let watermark = next.next_watermark();
         let disk = self.disk.clone();
         let write = move || {
@@ -168,8 +178,9 @@ impl<S: StateMachine> LogStore<S> {
 
         let mut next = self.written.clone();
         let disk = self.disk.clone();
+        let mut changes = Vec::with_capacity(entries.len() + 1);
+        changes.extend(self.take_commit_row());
         let write = move || {
-            let mut changes = Vec::with_capacity(entries.len());
             let mut recent = Vec::with_capacity(entries.len());
             for entry in entries {
                 let (row, link) = log_chain::encode_row::<S>(&entry, next.link);
@@ -290,15 +301,11 @@ impl<S: StateMachine> RaftLogStorage<TypeConfig<S>> for LogStore<S> {
         Ok(())
     }
 
-    /// Only a hint for the next start, so it is not synced. It cannot reach the disk before the entries that it refers
-    /// to.
+    /// Only a hint for the next start, so it costs no write of its own. A start applies what it lacks once the group has
+    /// a leader.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        let Some(id) = committed else { return Ok(()) };
-        let stored = encode_stored(ClusterVersion::FIRST, &id.to_message());
-        let row = RowChange::Put(Table::Meta, COMMITTED_KEY.to_vec(), stored);
-        let disk = self.disk.clone();
-        self.writer.run(move || Ok(disk.rows.write(vec![row], Durability::Ordered)?)).await?;
-        self.written.committed = committed;
+        self.has_new_commit |= committed.is_some();
+        self.written.committed = committed.or(self.written.committed);
         Ok(())
     }
 

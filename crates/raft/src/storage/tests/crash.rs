@@ -265,3 +265,15 @@ async fn a_failing_disk_acknowledges_nothing() {
     drop(storage);
     assert_eq!(open_memory(&disk).log.get_log_state().await.unwrap().last_log_id, Some(log_id(1, 0)));
 }
+
+#[tokio::test]
+async fn the_commit_index_is_stored_with_the_next_entry() {
+    let disk = MemoryDisk::new();
+    let mut storage = open_memory(&disk);
+    commit(&mut storage, vec![blank(0, 0), additions(1, &[1])]).await;
+    storage.log.save_committed(Some(log_id(1, 1))).await.unwrap();
+    commit(&mut storage, vec![additions(2, &[2])]).await;
+    drop(storage);
+    disk.cut_power();
+    assert_eq!(open_memory(&disk).log.read_committed().await.unwrap(), Some(log_id(1, 1)));
+}
