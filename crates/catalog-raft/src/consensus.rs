@@ -13,7 +13,7 @@ use onrush_proto::{
     peers::{FindPeer, PeerChannels},
 };
 use onrush_raft::{
-    GroupId, GroupMember, GroupRegistry, PeerNetwork, RaftGroup, RollbackDetector, StartError,
+    AppendStreams, GroupId, GroupMember, GroupRegistry, PeerNetwork, RaftGroup, RollbackDetector, StartError,
     storage::StorageOpenError,
 };
 use onrush_seams::{Network, WallClock};
@@ -129,6 +129,7 @@ pub struct Consensus {
     /// Connections of their own, so that a large copy of the catalog delays no heartbeat.
     pub(crate) copy_channels: PeerChannels,
     groups: Arc<GroupRegistry>,
+    streams: Arc<AppendStreams>,
 }
 
 impl Consensus {
@@ -151,14 +152,21 @@ impl Consensus {
         let ConsensusDependencies { network, find, clock, view, registration, handshakes } = dependencies;
         let find_peer: Arc<dyn FindPeer> = Arc::new(find_with_catalog(find, catalog.clone()));
         let copy_channels = PeerChannels::new(identity.cluster, Arc::clone(&network), Arc::clone(&find_peer));
-        let members = MemberNetwork {
-            cluster: identity.cluster,
-            channels: PeerChannels::new(identity.cluster, Arc::clone(&network), find_peer),
-            handshakes: Arc::clone(&handshakes),
-            catalog: catalog.clone(),
+        let connect = |streams| {
+            let channels = PeerChannels::new(identity.cluster, Arc::clone(&network), Arc::clone(&find_peer));
+            let handshakes = Arc::clone(&handshakes);
+            Arc::new(MemberNetwork {
+                cluster: identity.cluster,
+                channels,
+                handshakes,
+                catalog: catalog.clone(),
+                streams,
+            })
         };
+        let streams = AppendStreams::new(connect(None));
+        let members = connect(Some(Arc::clone(&streams)));
         let member = GroupMember { group: GroupId::DEFAULT, node: identity.node };
-        let group = RaftGroup::start(member, config.group_config(), storage, Arc::new(members)).await?;
+        let group = RaftGroup::start(member, config.group_config(), storage, members).await?;
         handshakes.add_rollback_detector(GroupId::DEFAULT, group.rollback_detector());
         if identity.formation.is_some() {
             group.initialize().await?;
@@ -182,6 +190,7 @@ impl Consensus {
             is_leaving: AtomicBool::new(false),
             peer_catalog: Mutex::default(),
             copy_channels,
+            streams,
         }))
     }
 
@@ -218,7 +227,13 @@ impl Consensus {
     pub fn member_network(&self, channels: PeerChannels) -> Arc<dyn PeerNetwork> {
         let cluster = self.identity.cluster;
         let handshakes = Arc::clone(&self.handshakes);
-        Arc::new(MemberNetwork { cluster, channels, handshakes, catalog: self.catalog.clone() })
+        Arc::new(MemberNetwork {
+            cluster,
+            channels,
+            handshakes,
+            catalog: self.catalog.clone(),
+            streams: Some(Arc::clone(&self.streams)),
+        })
     }
 
     /// From now on, peers whose disk lacks acknowledged entries of this group are refused.

@@ -40,7 +40,10 @@ mod version_upgrade; // when the cluster version is raised
 
 #[cfg(feature = "test-util")]
 pub use onrush_raft::storage::memory_disk;
-pub use onrush_raft::storage::{StorageConfig, StorageOpenError};
+pub use onrush_raft::{
+    StreamChecks,
+    storage::{StorageConfig, StorageOpenError},
+};
 
 #[cfg(feature = "rocksdb")]
 pub use self::recovery::{RecoveredNode, RecoveryError, StoredCatalog};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use onrush_catalog::Catalog;
 use onrush_proto::peers::{PeerChannels, check_identity, is_removed_status, never_connected, removed_status};
-use onrush_raft::{PeerChannel, PeerNetwork, box_channel};
-use onrush_types::{ClusterId, NodeId};
+use onrush_raft::{AppendStreams, PeerChannel, PeerNetwork, StreamChecks, box_channel};
+use onrush_types::{ClusterId, Feature, NodeId};
 use tokio::sync::watch;
 use tonic::{
     Request, Status,
@@ -21,6 +21,8 @@ pub(crate) struct MemberNetwork {
     pub(crate) channels: PeerChannels,
     pub(crate) handshakes: Arc<Handshakes>,
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
+    /// `None` for the network that these streams use.
+    pub(crate) streams: Option<Arc<AppendStreams>>,
 }
 
 #[async_trait]
@@ -33,6 +35,10 @@ impl PeerNetwork for MemberNetwork {
         let session = self.handshakes.session(&self.channels, peer).await?;
         let channel = self.channels.channel(peer)?;
         Ok(box_channel(InterceptedService::new(channel, self.handshakes.request_signer(session))))
+    }
+
+    fn append_streams(&self) -> Option<&AppendStreams> {
+        self.streams.as_deref().filter(|_| self.catalog.borrow().level().supports(Feature::AppendStreams))
     }
 
     fn on_failure(&self, peer: NodeId, status: &Status) {
@@ -61,11 +67,13 @@ pub(crate) struct PeerRequestCheck {
 }
 
 impl Interceptor for PeerRequestCheck {
-    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let identity = self.handshakes.identity();
         check_identity(&request, identity.cluster, identity.node)?;
         if self.needs_proof {
-            self.handshakes.check_request(&request)?;
+            let check = self.handshakes.check_processes(&request);
+            check()?;
+            request.extensions_mut().get_or_insert_default::<StreamChecks>().add(check);
         }
         Ok(request)
     }

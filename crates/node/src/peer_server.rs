@@ -13,6 +13,7 @@ use axum::Router;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use onrush_catalog::Catalog;
+use onrush_catalog_raft::StreamChecks;
 use onrush_proto::{
     peers::{AuthenticatedPeer, removed_status},
     worker::{MULTIPLEX_PATH, StreamPolicy},
@@ -105,6 +106,14 @@ impl PeerRoutes {
         let authorize = move || peer.map_or(Ok(()), |peer| routes.refuse_removed(peer.0, MULTIPLEX_PATH));
         StreamPolicy::new(authorize, CancellationToken::clone(&self.drain).cancelled_owned())
     }
+
+    /// The same for a stream of Raft's appends.
+    fn build_stream_checks(&self, peer: Option<AuthenticatedPeer>) -> StreamChecks {
+        let (mut checks, routes) = (StreamChecks::default(), self.clone());
+        checks.add(move || peer.map_or(Ok(()), |peer| routes.refuse_removed(peer.0, StreamChecks::PATH)));
+        checks.drain = CancellationToken::clone(&self.drain);
+        checks
+    }
 }
 
 /// tonic accepts any content type over HTTP/1, so a page could make a browser send it a message. Browsers add `Origin`
@@ -132,6 +141,9 @@ impl Service<Request<axum::body::Body>> for PeerRoutes {
         if request.uri().path() == MULTIPLEX_PATH {
             let policy = self.build_stream_policy(request.extensions().get::<AuthenticatedPeer>().copied());
             request.extensions_mut().insert(policy);
+        } else if request.uri().path() == StreamChecks::PATH {
+            let checks = self.build_stream_checks(request.extensions().get::<AuthenticatedPeer>().copied());
+            request.extensions_mut().insert(checks);
         }
         let mut routes = Router::clone(&self.routes.load());
         let is_unauthenticated = self.trust.is_some() && request.uri().path().starts_with(JOIN_SERVICE);

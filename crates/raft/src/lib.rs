@@ -7,6 +7,7 @@
 //! Nothing is global: a node runs any number of groups, each with an id that travels in its messages, a directory and
 //! settings of its own. The path of a group: [`storage::open`] → [`RaftGroup::start`] → [`GroupRegistry::add`], whose
 //! services are served → [`RaftGroup::run`] until it stops → [`RaftGroup::shutdown`].
+mod append_stream; // heartbeats and small entries of all groups, on one stream to each peer
 mod batch_collector; // which proposals share an entry
 mod campaign_block; // reasons not to campaign
 mod catch_up; // which members have the log
@@ -56,6 +57,7 @@ pub use onrush_types::MembershipTarget;
 pub use onrush_wire_error::FormatError;
 
 pub use self::{
+    append_stream::{AppendStreams, StreamChecks},
     catch_up::reported_caught_up,
     config::GroupConfig,
     departure::Departure,

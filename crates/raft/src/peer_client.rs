@@ -15,7 +15,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status};
 
 use crate::{
-    FormatError, GroupConfig, GroupMember, LogPosition, PeerChannel, PeerNetwork, StateMachine, describe_status,
+    FormatError, GroupConfig, GroupMember, LogPosition, PeerChannel, PeerNetwork, StateMachine,
+    append_stream::MAX_STREAMED_BYTES,
+    describe_status,
     log_compaction::SentSnapshots,
     messages::raft_client::RaftClient,
     peer_messages::read_append_result,
@@ -158,7 +160,14 @@ impl<S: StateMachine> RaftNetworkV2<TypeConfig<S>> for PeerClient<S> {
         rpc.entries.truncate(request.entries.len());
 
         let limit = if rpc.entries.is_empty() { self.clients.reply_timeout } else { ENTRIES_TIMEOUT };
-        let append = async { self.connect().await?.append(request).await.map_err(|status| self.call_failed(&status)) };
+        let streams = self.clients.network.append_streams().filter(|_| request.encoded_len() <= MAX_STREAMED_BYTES);
+        let append = async {
+            let reply = match streams {
+                Some(streams) => streams.append(self.peer, request).await.map(Response::new),
+                None => self.connect().await?.append(request).await,
+            };
+            reply.map_err(|status| self.call_failed(&status))
+        };
         let reply = self.call_within(limit, RPCTypes::AppendEntries, append).await?;
         self.clients.reachability.record_follower(self.peer, reply.leader_unreachable);
         let result = read_append_result(reply, &rpc).map_err(|error| invalid_reply(&error))?;

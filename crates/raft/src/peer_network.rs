@@ -7,6 +7,8 @@ use onrush_types::NodeId;
 use tonic::{Status, body::Body};
 use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneService};
 
+use crate::AppendStreams;
+
 /// A gRPC channel to one peer.
 pub type PeerChannel = BoxCloneService<http::Request<Body>, http::Response<Body>, Status>;
 
@@ -25,6 +27,11 @@ pub trait PeerNetwork: Send + Sync + 'static {
     /// A peer that is unreachable or not accepted.
     async fn authenticated_channel(&self, peer: NodeId) -> Result<PeerChannel, Status> {
         self.channel(peer)
+    }
+
+    /// The streams that all groups share, if all peers know them.
+    fn append_streams(&self) -> Option<&AppendStreams> {
+        None
     }
 
     /// A request over an authenticated channel has failed. The peer may have been restarted.

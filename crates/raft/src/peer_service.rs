@@ -11,6 +11,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures::stream::BoxStream;
 use onrush_types::{ClusterVersion, Code, NodeId};
 use onrush_wire_error::{ArrivalClock, code_status};
 use openraft::raft::AppendError;
@@ -21,7 +22,7 @@ use tracing::{info, warn};
 
 pub use crate::messages::{catalog_server::CatalogServer, raft_server::RaftServer};
 use crate::{
-    FormatError, GroupId, LogPosition, RaftGroup, StateMachine,
+    FormatError, GroupId, LogPosition, RaftGroup, StateMachine, StreamChecks,
     linearizable_read::ReadIndexFailure,
     messages::{self, SnapshotChunk, catalog_server::Catalog, raft_server::Raft, snapshot_chunk::Part},
     peer_messages::write_append_result,
@@ -97,6 +98,21 @@ pub struct PeerService {
 
 #[tonic::async_trait]
 impl Raft for PeerService {
+    type StreamAppendsStream = BoxStream<'static, Result<messages::NumberedAppendReply, Status>>;
+
+    async fn stream_appends(
+        &self,
+        mut request: Request<Streaming<messages::NumberedAppend>>,
+    ) -> Result<Response<Self::StreamAppendsStream>, Status> {
+        let checks: StreamChecks = request.extensions_mut().remove().unwrap_or_default();
+        let groups = Arc::clone(&self.groups);
+        let append = move |request: messages::AppendRequest| {
+            let group = groups.find(request.group);
+            async move { group?.append(request).await }
+        };
+        Ok(Response::new(Box::pin(checks.answer(request.into_inner(), append))))
+    }
+
     async fn append(
         &self,
         request: Request<messages::AppendRequest>,

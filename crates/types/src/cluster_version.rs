@@ -54,13 +54,15 @@ pub enum Feature {
     StoredUsage,
     /// `pictures` may have a `language` and private fonts, and the owner of a card gets its photos beside it.
     Cards,
+    /// The heartbeats and small entries of all Raft groups share one stream to each peer.
+    AppendStreams,
 }
 
 impl Feature {
     /// The first cluster version with the feature.
     pub const fn since(self) -> ClusterVersion {
         ClusterVersion(match self {
-            Self::ReadOnlyImages | Self::NoOlderInterpreters | Self::Cards => 11,
+            Self::ReadOnlyImages | Self::NoOlderInterpreters | Self::Cards | Self::AppendStreams => 11,
             Self::StorageRole => 9,
             Self::StreamGrants | Self::RouteOwnership | Self::WithheldFiles => 10,
             Self::RequestReceipts | Self::PermitLoans | Self::KeyChecks | Self::StoredUsage => 11,

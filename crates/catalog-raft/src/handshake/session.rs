@@ -77,21 +77,25 @@ impl Handshakes {
         }
     }
 
-    /// Refuses a request that is for another process, or comes from one that was not accepted here.
-    pub(crate) fn check_request<T>(&self, request: &Request<T>) -> Result<(), Status> {
+    /// The check that refuses a request which is for another process, or comes from one that is not accepted here.
+    pub(crate) fn check_processes(self: &Arc<Self>, request: &Request<()>) -> impl Fn() -> Result<(), Status> + use<> {
         let processes = request.metadata().get(PROCESS_KEY).and_then(|processes| processes.to_str().ok());
         let mut words = processes.unwrap_or_default().split(' ');
-        let known_sender = words.next().and_then(|node| node.parse().ok()).and_then(|node| self.store.peer(node));
+        let node: Option<NodeId> = words.next().and_then(|node| node.parse().ok());
         let sender: Option<Uuid> = words.next().and_then(|id| id.parse().ok());
         let recipient: Option<Uuid> = words.next().and_then(|id| id.parse().ok());
-        let is_accepted = known_sender.is_some_and(|known| Some(known.incarnation) == sender);
-        if is_accepted && recipient == Some(self.own_proof.history.newest()) {
-            return Ok(());
+        let handshakes = Arc::clone(self);
+        move || {
+            let known_sender = node.and_then(|node| handshakes.store.peer(node));
+            let is_accepted = known_sender.is_some_and(|known| Some(known.incarnation) == sender);
+            if is_accepted && recipient == Some(handshakes.own_proof.history.newest()) {
+                return Ok(());
+            }
+            let mut status =
+                Status::failed_precondition("the two processes have not proven their identities to each other");
+            status.metadata_mut().insert(UNPROVEN_KEY, MetadataValue::from_static("1"));
+            Err(status)
         }
-        let mut status =
-            Status::failed_precondition("the two processes have not proven their identities to each other");
-        status.metadata_mut().insert(UNPROVEN_KEY, MetadataValue::from_static("1"));
-        Err(status)
     }
 
     /// Ends the session if a request failed because the peer was restarted, so that the next one begins with a
