@@ -3,24 +3,32 @@
 use std::{fs, time::Duration};
 
 use onrush_system::MemoryLimit;
+use tokio::time::Instant;
 
 use crate::admission::AdmissionController;
 
 /// Memory pressure ends this far below the threshold at which it begins, in percent of it.
 const HYSTERESIS: u64 = 5;
 
+/// Reading the limit takes a dozen files, and it rarely changes.
+const LIMIT_AGE: Duration = Duration::from_secs(5);
+
 /// Checks memory at intervals, and lets admission control maintain itself on the way. Never returns. `max_percent` is
 /// the part of the limit that the process may use; 0 disables the check.
 pub(crate) async fn monitor_memory(max_percent: u8, interval: Duration, admission: &AdmissionController) {
     let max_percent = u64::from(max_percent.min(100));
-    let limit = MemoryLimit::new();
+    let limits = MemoryLimit::new();
+    let (mut limit, mut read_at) = (limits.bytes(), Instant::now());
     let mut ticks = tokio::time::interval(interval.max(Duration::from_millis(10)));
     let mut was_short = false;
     loop {
         ticks.tick().await;
+        if read_at.elapsed() >= LIMIT_AGE {
+            (limit, read_at) = (limits.bytes(), Instant::now());
+        }
         if max_percent > 0
             && let Some(used) = resident_bytes()
-            && let Some(limit) = limit.bytes()
+            && let Some(limit) = limit
         {
             let is_short = is_memory_short(was_short, used, limit, max_percent);
             if is_short != was_short {
