@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/start/tutorial.md`, and compares their output with the page.
+//! Runs the commands of the tutorial and of the guide for a launch day, and compares their output with the pages.
 
 use std::{
     fs,
@@ -82,11 +82,19 @@ async fn the_tutorial_works_as_it_is() {
     }
 
     let page = fs::read_to_string(Path::new(ROOT).join("docs/start/tutorial.md")).unwrap();
-    let page = page.replace(ENTER_PROJECT, &format!("{ENTER_PROJECT} && rm requirements.txt"));
+    check_page(&page.replace(ENTER_PROJECT, &format!("{ENTER_PROJECT} && rm requirements.txt"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_guide_for_a_launch_day_works_as_it_is() {
+    check_page(&fs::read_to_string(Path::new(ROOT).join("docs/guides/launch-day.md")).unwrap()).await;
+}
+
+async fn check_page(page: &str) {
     let cluster = Cluster::start_with(EXE, 1, "process-isolation = \"none\"\n").await;
     let gateway = cluster.members[0].gateway();
     let blocks = parse_blocks(&page.replace(PAGE_GATEWAY, gateway.trim_start_matches("http://")));
-    assert!(!blocks.is_empty(), "the tutorial has no sh block");
+    assert!(!blocks.is_empty(), "the page has no sh block");
 
     let (status, printed) = run_blocks(&blocks, &cluster.members[0].api()).await;
 
