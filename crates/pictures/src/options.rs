@@ -6,6 +6,7 @@ mod parse; // options as URLs and the binding write them
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::parse::{Options, accepts};
+use crate::error::Refusal;
 
 pub(crate) const SVG_TYPE: &str = "image/svg+xml";
 
@@ -27,17 +28,20 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// For a picture without transforms in a document of the binding: a phone's photo is not copied at its full size,
+    /// For a picture in a document of the binding. Without `transforms`, a phone's photo is not copied at its full size,
     /// and a drawing stays sharp.
-    pub(crate) fn embedded(is_svg: bool) -> Self {
+    pub(crate) fn embedded(transforms: &str, is_svg: bool) -> Result<Self, Refusal> {
         let side = Some(EMBEDDED_SIDE);
-        Self {
-            transforms: vec![Transform { width: side, height: side, ..Transform::default() }],
+        Ok(Self {
+            transforms: match transforms {
+                "" => vec![Transform { width: side, height: side, ..Transform::default() }],
+                _ => Options::parse(transforms)?.output.transforms,
+            },
             format: Some(Format::Auto),
             quality: Some(EMBEDDED_QUALITY),
             anim: Some(false),
-            keeps_original: is_svg,
-        }
+            keeps_original: is_svg && transforms.is_empty(),
+        })
     }
 
     /// Whether it leaves the choice between the original and a conversion to the node.

@@ -43,7 +43,7 @@ const MEMORY_BYTES: u64 = 64 << 20;
 /// Sources up to this size are sent with their first job, which saves a round trip.
 const MAX_EAGER_BYTES: usize = 64 << 10;
 
-/// The path at which the binding's template asks for a picture to embed.
+/// The end of the path at which the binding's template asks for a picture to embed.
 const EMBEDDED: &str = "embedded";
 
 /// What a [`PictureService`] uses.
@@ -167,13 +167,16 @@ impl PictureService {
         if path == "qr" {
             return answer_with_qr_code(body).await;
         }
-        let stated = if matches!(path, "info" | EMBEDDED) { None } else { Some(Options::parse(path)?.output) };
+        let embedded =
+            path.strip_suffix(EMBEDDED).filter(|transforms| transforms.is_empty() || transforms.ends_with('/'));
+        let stated = if path == "info" || embedded.is_some() { None } else { Some(Options::parse(path)?.output) };
 
         let mark = self.deps.purges.mark(&function.namespace);
         let content = self.deps.reader.read(&function.namespace, body, announced_length(&head.headers)).await?;
         let size = content.len();
         let source = SourceId::of(&content).await?;
-        let output = if path == EMBEDDED { Some(Output::embedded(source.is_svg)) } else { stated };
+        let output = embedded.map(|transforms| Output::embedded(transforms.trim_suffix('/'), source.is_svg));
+        let output = output.transpose()?.or(stated);
         let caller = Caller { function, spec, mark };
         let picture = if head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == TEMPLATE_TYPE) {
             let card = Box::pin(self.write_card(&caller, Template::read(content)?));

@@ -12,15 +12,12 @@ use super::{Caller, PictureService};
 use crate::{
     card::{Card, Part, Template, TemplatePicture},
     error::PictureError,
-    options::{Options, Output},
+    options::Output,
     source::SourceId,
 };
 
 /// A call has memory for the largest results of this many photos.
 const MAX_INLINE_PHOTOS: usize = 2;
-
-/// As the binding embeds a picture with transforms.
-const EMBEDDED_FORMAT: &str = "format=auto,quality=90,anim=false";
 
 impl PictureService {
     pub(super) async fn write_card(&self, caller: &Caller<'_>, template: Template) -> Result<Bytes, PictureError> {
@@ -29,10 +26,7 @@ impl PictureService {
         let (mut urls, mut parts, mut inline_photos) = (Vec::new(), Vec::new(), 0);
         for (index, TemplatePicture { transforms, file, .. }) in template.pictures.iter().enumerate() {
             let source = SourceId::of(file).await?;
-            let output = match transforms.is_empty() {
-                true => Output::embedded(source.is_svg),
-                false => Options::parse(&format!("{transforms}/{EMBEDDED_FORMAT}"))?.output,
-            };
+            let output = Output::embedded(transforms, source.is_svg)?;
             let is_new = !source.is_svg && self.embedded.entry(source.digest).or_insert(()).is_fresh();
             let is_inline = has_parts && is_new && inline_photos < MAX_INLINE_PHOTOS;
             inline_photos += usize::from(is_inline);

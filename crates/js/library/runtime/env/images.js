@@ -1,5 +1,6 @@
 // Pictures, in the shape of Workers' binding `IMAGES`, and a template for SVG.
 
+import { host } from "../../host.js";
 import { Blob } from "../../web/blob.js";
 import { Headers, Response } from "../../web/fetch.js";
 import { ReadableStream } from "../../web/streams.js";
@@ -18,8 +19,6 @@ const UNSUPPORTED = Object.fromEntries(
     "embed the picture with env.IMAGES.svg, and use the filters and shapes of SVG",
   ]),
 );
-
-const EMBEDDED_FORMAT = "format=auto,quality=90,anim=false";
 
 const CARD_TYPE = "application/vnd.onrush.card";
 
@@ -124,7 +123,7 @@ class Svg {
 /**
  * A line of JSON with the markup, and the files of the pictures.
  * @param {SvgPart[]} parts
- * @returns {Promise<any>}
+ * @returns {Promise<Uint8Array[]>}
  */
 async function toCard(parts) {
   const transformers = [...new Set(parts)].filter((part) => part instanceof Transformer);
@@ -134,33 +133,52 @@ async function toCard(parts) {
     const picture = typeof part === "string" ? part.toWellFormed() : found[transformers.indexOf(part)];
     return typeof picture === "string" ? picture : pictures.indexOf(picture);
   });
-  const described = pictures.map(({ file, transforms }) => ({ length: file.size, transforms }));
-  return new Blob([`${JSON.stringify({ markup, pictures: described })}\n`, ...pictures.map(({ file }) => file)]);
+  const described = pictures.map(({ chunks, transforms }) => ({ length: countBytes(chunks), transforms }));
+  const line = host.encodeText(`${JSON.stringify({ markup, pictures: described })}
+`);
+  return [line, ...pictures.flatMap(({ chunks }) => chunks)];
+}
+
+/** @param {Uint8Array[]} chunks */
+function countBytes(chunks) {
+  return chunks.reduce((bytes, chunk) => bytes + chunk.byteLength, 0);
 }
 
 /**
- * A blob if the content fits, or else a stream of all of it.
+ * The chunks of the content if it fits, or else a body with all of it. Joining them would take new memory.
  * @param {any} content
  * @param {number} maxBytes
  * @returns {Promise<any>}
  */
 async function readUpTo(content, maxBytes) {
-  if (content instanceof Blob) return content;
-  if (!(content instanceof ReadableStream)) return new Blob([content]);
+  if (!(content instanceof ReadableStream)) {
+    const blob = content instanceof Blob ? content : new Blob([content]);
+    return blob.size <= maxBytes ? [await blob.bytes()] : blob;
+  }
   /** @type {any} */
   const reader = content.getReader();
   const chunks = [];
   for (let bytes = 0; bytes <= maxBytes; ) {
     const { done, value } = await reader.read();
-    if (done) return new Blob(chunks);
+    if (done) return chunks;
     chunks.push(value);
     bytes += value.byteLength;
   }
+  return streamFrom(chunks, reader);
+}
+
+/**
+ * Empties `chunks`.
+ * @param {Uint8Array[]} chunks
+ * @param {{ read(): Promise<{ done: boolean, value?: unknown }> }} [rest]
+ * @returns {any}
+ */
+function streamFrom(chunks, rest) {
   return new ReadableStream({
     async pull(controller) {
-      const { done, value } = chunks.length > 0 ? { done: false, value: chunks.shift() } : await reader.read();
-      if (done) controller.close();
-      else controller.enqueue(value);
+      const next = chunks.length > 0 ? { done: false, value: chunks.shift() } : await rest?.read();
+      if (!next || next.done) controller.close();
+      else controller.enqueue(next.value);
     },
   });
 }
@@ -171,7 +189,7 @@ let send;
 let embed;
 /**
  * Its source and transforms, or a `data:` URL if the source is too large.
- * @type {(transformer: Transformer, maxBytes: number) => Promise<{file: Blob, transforms: string} | string>}
+ * @type {(transformer: Transformer, maxBytes: number) => Promise<{chunks: Uint8Array[], transforms: string} | string>}
  */
 let toCardPicture;
 
@@ -181,7 +199,7 @@ class Transformer {
   #transforms;
   /**
    * This and `#dataUrl` are kept, because a stream can be read only once, and several documents may show it.
-   * @type {Promise<BodyInit> | undefined}
+   * @type {Promise<BodyInit | Uint8Array[]> | undefined}
    */
   #content;
   /** @type {Promise<string> | undefined} */
@@ -192,22 +210,23 @@ class Transformer {
       const source = transformer.#source;
       const path = `pictures/${[...transformer.#transforms, ...lists].join("/")}`;
       if (source instanceof Svg && lists[0] !== "info" && partsOf(source).some((part) => typeof part !== "string")) {
-        return request("POST", path, { headers: { "content-type": CARD_TYPE }, body: await toCard(partsOf(source)) });
+        const chunks = await toCard(partsOf(source));
+        const headers = { "content-type": CARD_TYPE, "content-length": countBytes(chunks) };
+        return request("POST", path, { headers, body: streamFrom(chunks) });
       }
-      return request("POST", path, { body: await (transformer.#content ?? transformer.#read()) });
+      const content = await (transformer.#content ?? transformer.#read());
+      return request("POST", path, { body: Array.isArray(content) ? streamFrom([...content]) : content });
     };
     embed = (transformer) => {
-      // Without a transform, the node bounds the size of a photo, and keeps an SVG as it is.
-      const options = transformer.#transforms.length > 0 ? EMBEDDED_FORMAT : "embedded";
-      transformer.#dataUrl ??= send(transformer, [options]).then(toDataUrl);
+      transformer.#dataUrl ??= send(transformer, ["embedded"]).then(toDataUrl);
       return transformer.#dataUrl;
     };
     toCardPicture = async (transformer, maxBytes) => {
       if (transformer.#dataUrl) return transformer.#dataUrl;
       transformer.#content ??= transformer.#read().then((content) => readUpTo(content, maxBytes));
-      const file = await transformer.#content;
-      const fits = file instanceof Blob && file.size <= maxBytes;
-      return fits ? { file, transforms: transformer.#transforms.join("/") } : embed(transformer);
+      const chunks = await transformer.#content;
+      const fits = Array.isArray(chunks) && countBytes(chunks) <= maxBytes;
+      return fits ? { chunks, transforms: transformer.#transforms.join("/") } : embed(transformer);
     };
   }
 
