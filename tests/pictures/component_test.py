@@ -307,9 +307,22 @@ class Svg(Case):
         expected = ImageOps.exif_transpose(in_srgb(read(file)).transpose(Image.Transpose.ROTATE_270))
         expected = expected.resize((80, 120), LANCZOS)
         image = embed(file, 'x="10" y="20" width="80" height="120"')
-        # As the background, and above something else.
-        for content in (image, f'<rect width="5" height="5"/>{image}'):
+        # As the background, above something else, and also beneath something that is invisible.
+        above = f'<rect width="5" height="5"/>{image}'
+        for content in (image, above, f'{above}<rect width="50" height="50" fill-opacity=".001"/>'):
             self.assert_like(component.picture(svg(content, (100, 150))).crop((10, 20, 90, 140)), expected, 34)
+
+    def test_what_is_drawn_after_a_photo_stays_above_it(self) -> None:
+        below = '<rect width="5" height="5"/>' + embed(jpeg((160, 240)), 'x="10" y="20" width="80" height="120"')
+        for above in [
+            '<rect x="40" y="40" width="20" height="20" fill="red"/>',
+            '<path d="M0 50H100" stroke="red" stroke-width="4"/>',
+            '<path d="M0 0H100" stroke="red" stroke-width="120"/>',
+            '<filter id="f" x="0" y="0" width="99" height="99"><feFlood flood-color="red"/></filter>'
+            '<rect width="2" height="2" filter="url(#f)"/>',
+        ]:
+            found = component.picture(svg(below + above, (100, 150)))
+            self.assertEqual(found.convert("RGB").getpixel((50, 50)), (255, 0, 0), above)
 
     def test_a_drawing_is_sharp_at_any_size(self) -> None:
         file = b"\n<?xml version='1.0'?>" + svg('<rect width="1" height="2" fill="red" opacity=".5"/>', (2, 2))

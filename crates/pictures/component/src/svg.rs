@@ -80,7 +80,7 @@ impl Svg {
         let resources = Resources { typesetter, parts };
         let (photos, size) = match photos.find(&document, &resources) {
             Ok((photos, size)) => (Ok(photos), size),
-            Err(error) => (Err(error), convert(&document, |_| None, |_| None)?.size()),
+            Err(error) => (Err(error), convert(&document, None, |_| None, |_| None)?.size()),
         };
         Ok(Self { text, size, resources, photos })
     }
@@ -107,6 +107,7 @@ impl Svg {
 
         let mut pixmap = PixmapMut::from_bytes(&mut canvas, size.0, size.1).expect("a result has a valid size");
         resvg::render(&tree, to_canvas, &mut pixmap);
+        photos.paste_uncovered(&mut canvas);
         if !is_opaque(&canvas) {
             divide_by_alpha(&mut canvas);
         }
@@ -156,13 +157,16 @@ fn build_tree(
         loaded.map_err(|error| failure.set(error)).ok()?
     };
     let find_file = |href: &str| resources.parts.get(href).or_else(|| typeset.bitmaps.get(href));
-    let tree = convert(&parse_xml(&typeset.document, MAX_EXPANDED_NODES)?, load, |href| load(find_file(href)?))?;
+    let style_sheet = resources.parts.style_sheet();
+    let tree =
+        convert(&parse_xml(&typeset.document, MAX_EXPANDED_NODES)?, style_sheet, load, |href| load(find_file(href)?))?;
     failure.into_inner().map_or(Ok(tree), Err)
 }
 
 /// `load_data` gets the content of each `data:` URL, and `load_other` any other URL.
 fn convert(
     document: &Document<'_>,
+    style_sheet: Option<String>,
     load_data: impl Fn(&[u8]) -> Option<ImageKind> + Send + Sync,
     load_other: impl Fn(&str) -> Option<ImageKind> + Send + Sync,
 ) -> Result<Tree> {
@@ -170,7 +174,7 @@ fn convert(
         resolve_data: Box::new(|_, file, _, _| load_data(&file)),
         resolve_string: Box::new(|href, _, _| load_other(href)),
     };
-    let options = Options { max_depth: MAX_DEPTH, font_size: DEFAULT_FONT_SIZE, ..Options::default() };
+    let options = Options { max_depth: MAX_DEPTH, font_size: DEFAULT_FONT_SIZE, style_sheet, ..Options::default() };
     Tree::from_xmltree(document, &options, &Resolvers { image_href }).map_err(|error| match error {
         usvg::Error::ElementsLimitReached | usvg::Error::ParsingFailed(roxmltree::Error::NodesLimitReached) => {
             too_complex()

@@ -1,6 +1,6 @@
 //! The pictures that come beside a document. They are transformed in the same call, and never encoded in between.
 
-use super::photos::Photos;
+use super::{photos::Photos, recognize};
 use crate::{
     error::Result,
     http::Body,
@@ -26,6 +26,13 @@ impl Parts {
             Ok(name)
         };
         parts.into_iter().enumerate().map(read).collect::<Result<_>>().map(Self)
+    }
+
+    /// Gives each SVG a layer of its own size. The renderer would blend one that is as large as the canvas.
+    pub fn style_sheet(&self) -> Option<String> {
+        let drawings = self.0.iter().enumerate().filter(|(_, file)| recognize(file));
+        let rules = drawings.map(|(index, _)| format!("image[href='part:{index}'] {{ isolation: isolate }}"));
+        Some(rules.collect::<String>()).filter(|rules| !rules.is_empty())
     }
 
     pub fn get(&self, href: &str) -> Option<&[u8]> {

@@ -3,6 +3,7 @@
 //! A first pass with placeholders finds how large each is drawn. The renderer then gets it decoded at that size.
 
 use std::{
+    borrow::Cow,
     collections::{BTreeMap, btree_map::Entry},
     hash::{DefaultHasher, Hasher},
     sync::{Arc, Mutex},
@@ -44,6 +45,8 @@ pub struct Photos {
     by_key: BTreeMap<Key, Photo>,
     /// What is drawn before anything else, if that is a photo.
     first: Option<Key>,
+    /// The photos that nothing is drawn over.
+    uncovered: Vec<Key>,
     /// How many count against [`MAX_PHOTOS`].
     large: usize,
 }
@@ -64,12 +67,22 @@ enum Content {
     Pixels(RgbaImage),
 }
 
-/// The photos for the renderer, by their keys.
-pub struct Prepared(BTreeMap<Key, ImageKind>);
+/// The decoded photos.
+#[derive(Default)]
+pub struct Prepared<'p> {
+    /// For the renderer.
+    by_key: BTreeMap<Key, ImageKind>,
+    /// Those that are copied into the canvas afterwards, with their corners.
+    uncovered: Vec<(Cow<'p, RgbaImage>, Size)>,
+}
 
-impl Prepared {
+impl Prepared<'_> {
     pub fn get(&self, file: &[u8]) -> Option<ImageKind> {
-        self.0.get(&key_of(file)).cloned()
+        self.by_key.get(&key_of(file)).cloned()
+    }
+
+    pub fn paste_uncovered(&self, canvas: &mut RgbaImage) {
+        self.uncovered.iter().for_each(|(pixels, corner)| paste(canvas, pixels, *corner));
     }
 }
 
@@ -91,35 +104,41 @@ impl Photos {
         if images.all(|image| image.has_attribute("width") && image.has_attribute("height")) {
             photos.add_places(tree.root());
             photos.first = find_first(tree.root());
+            photos.uncovered = find_uncovered(tree.root());
         }
         Ok((photos, tree.size()))
     }
 
-    /// Decodes all photos. One that is the background goes straight into the empty canvas, which is much faster.
-    pub fn prepare(&self, canvas: &mut RgbaImage, to_canvas: Transform) -> Result<Prepared> {
-        let mut prepared = BTreeMap::new();
+    /// Decodes all photos. One that is the background, or that nothing covers, goes straight into the canvas, which is
+    /// much faster.
+    pub fn prepare(&self, canvas: &mut RgbaImage, to_canvas: Transform) -> Result<Prepared<'_>> {
+        let mut prepared = Prepared::default();
         let mut pixels = 0;
         for (key, photo) in self.by_key.iter().filter(|(_, photo)| photo.uses > 0) {
-            if self.first == Some(*key)
-                && let Some((corner, size)) = photo.find_whole_pixels(to_canvas, canvas.dimensions())
-            {
+            let whole = photo.find_whole_pixels(to_canvas, canvas.dimensions());
+            if let Some((corner, size)) = whole.filter(|_| self.first == Some(*key)) {
                 let background = photo.decode(size)?;
                 if size == canvas.dimensions() {
-                    *canvas = background
+                    *canvas = background.into_owned()
                 } else {
                     paste(canvas, &background, corner)
                 }
                 continue;
             }
-            let size = photo.drawn_size(to_canvas);
+            let whole = whole.filter(|_| self.uncovered.contains(key));
+            let size = whole.map_or_else(|| photo.drawn_size(to_canvas), |(_, size)| size);
             pixels += count_pixels(size);
             if pixels > MAX_PIXELS {
                 let limit = format!("{} megapixels: give each <image> a width and a height", MAX_PIXELS / 1_000_000);
                 return Err(Error::too_large(format!("the photos in the SVG are drawn with more than {limit}")));
             }
-            prepared.insert(*key, ImageKind::PNG(Arc::new(to_plain_png(&photo.decode(size)?)?)));
+            let decoded = photo.decode(size)?;
+            match whole {
+                Some((corner, _)) => prepared.uncovered.push((decoded, corner)),
+                None => drop(prepared.by_key.insert(*key, ImageKind::PNG(Arc::new(to_plain_png(&decoded)?)))),
+            }
         }
-        Ok(Prepared(prepared))
+        Ok(prepared)
     }
 
     /// Returns a placeholder.
@@ -183,11 +202,11 @@ impl Photo {
     }
 
     /// Upright, and in sRGB.
-    fn decode(&self, size: Size) -> Result<RgbaImage> {
+    fn decode(&self, size: Size) -> Result<Cow<'_, RgbaImage>> {
         let (file, header) = match &self.content {
             Content::File(file, header) => (file, *header),
-            Content::Pixels(pixels) if size == self.size => return Ok(pixels.clone()),
-            Content::Pixels(pixels) => return Ok(resize(pixels, Window::WHOLE, size)?),
+            Content::Pixels(pixels) if size == self.size => return Ok(Cow::Borrowed(pixels)),
+            Content::Pixels(pixels) => return Ok(Cow::Owned(resize(pixels, Window::WHOLE, size)?)),
         };
         let (width, height) = self.size;
         let scale = (f64::from(size.0) / f64::from(width)).max(f64::from(size.1) / f64::from(height));
@@ -199,7 +218,7 @@ impl Photo {
             (decoded.to_rgba(Window::WHOLE, size)?, decoded.profile)
         };
         profile.convert(&mut pixels, &Profile::default())?;
-        Ok(pixels)
+        Ok(Cow::Owned(pixels))
     }
 }
 
@@ -219,6 +238,32 @@ fn find_first(group: &Group) -> Option<Key> {
     match group.children().first().filter(|_| !group.should_isolate())? {
         Node::Group(group) => find_first(group),
         node => key_in(node),
+    }
+}
+
+fn find_uncovered(root: &Group) -> Vec<Key> {
+    let mut nodes = Vec::new();
+    list_drawn(root, &mut nodes);
+    let covers = |later: &Node, photo: &Node| {
+        let area = match later {
+            Node::Path(path) => path.abs_stroke_bounding_box(),
+            other => other.abs_layer_bounding_box().map(|area| area.to_rect()),
+        };
+        let photo = photo.abs_layer_bounding_box().map(|area| area.to_rect());
+        area.zip(photo).is_none_or(|(area, photo)| area.intersect(&photo).is_some())
+    };
+    let photos = nodes.iter().enumerate().filter_map(|(index, node)| Some((index, key_in(node)?))).take(MAX_PHOTOS);
+    let uncovered = photos.filter(|(index, _)| !nodes[index + 1..].iter().any(|later| covers(later, nodes[*index])));
+    uncovered.map(|(_, key)| key).collect()
+}
+
+/// What is drawn onto the canvas, in order. A group with a layer of its own counts as a whole.
+fn list_drawn<'g>(group: &'g Group, nodes: &mut Vec<&'g Node>) {
+    for node in group.children() {
+        match node {
+            Node::Group(group) if !group.should_isolate() => list_drawn(group, nodes),
+            node => nodes.push(node),
+        }
     }
 }
 

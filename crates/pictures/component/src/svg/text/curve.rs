@@ -77,7 +77,7 @@ impl Curve {
 fn convert_shape(name: &str, attributes: &[(&str, &str)], [width, height]: [f32; 2]) -> Option<BezPath> {
     let mut xml = format!(r#"<svg width="{width}" height="{height}"><{name} stroke="black""#);
     attributes.iter().for_each(|(name, value)| markup::attribute(name, value, &mut xml));
-    let tree = convert(&parse_xml(&(xml + "/></svg>"), MAX_NODES).ok()?, |_| None, |_| None).ok()?;
+    let tree = convert(&parse_xml(&(xml + "/></svg>"), MAX_NODES).ok()?, None, |_| None, |_| None).ok()?;
     let shape = find_path(tree.root())?;
 
     let point = |point: tiny_skia::Point| Point::new(point.x.into(), point.y.into());
