@@ -116,6 +116,7 @@ async fn check_lost_owner(site: &mut Site) {
     };
     wait::until("the variants and cards of the deleted photo to go", TIMEOUT, is_gone).await;
     for node in 0..3 {
-        assert_eq!(send(site.variant(node, "w=320,f=auto/photos/poster")).await.status, 404);
+        let answer = send(site.variant(node, "w=320,f=auto/photos/poster")).await;
+        assert_eq!(answer.status, 404, "through node {node}, after the restart of {owner}: {:?}", answer.body);
     }
 }

@@ -55,8 +55,10 @@ async fn faas_cli_manages_a_function_from_its_first_deploy_to_its_removal() {
 
     let request = Request::get("/system/logs?follow=true&name=thumb&tail=-1").body(Body::empty()).unwrap();
     let logs = bench.api.router().unwrap().oneshot(request).await.unwrap();
-    let line = logs.into_body().into_data_stream().next().await.unwrap().unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&line).unwrap()["text"], "tail 4294967295", "all lines");
+    let lines = logs.into_body().into_data_stream().take(2);
+    let texts: Vec<_> =
+        lines.map(|line| serde_json::from_slice::<Value>(&line.unwrap()).unwrap()["text"].take()).collect().await;
+    assert!(texts[0].as_str().unwrap().contains("at most 10000 lines") && texts[1] == "tail 10000", "{texts:?}");
 
     let scaled = json!({ "serviceName": "thumb", "replicas": 3, "namespace": "openfaas-fn" });
     assert_eq!(ask(&bench, "POST", "/system/scale-function/thumb", &scaled).await.0, 202);
