@@ -28,8 +28,8 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// For a picture in a document of the binding. Without `transforms`, a phone's photo is not copied at its full size,
-    /// and a drawing stays sharp.
+    /// For a picture in a document of the binding. Without `transforms`, a phone's photo is not copied at its full
+    /// size, and a drawing stays sharp.
     pub(crate) fn embedded(transforms: &str, is_svg: bool) -> Result<Self, Refusal> {
         let side = Some(EMBEDDED_SIDE);
         Ok(Self {

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 /// The status of a call's response, or the code of its error.
 pub type CallAnswer = Result<u16, Code>;
 
-/// What a runtime tells the worker about a call that nobody waits for.
+/// What a runtime tells the worker about a call whose caller no longer waits.
 #[derive(Default)]
 pub struct CallEnd(Mutex<EndState>);
 

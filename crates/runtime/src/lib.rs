@@ -3,7 +3,7 @@
 //!
 //! Knows: what a worker asks of a runtime, and what a runtime may expect of a worker.
 //! Does not know: how a function is executed, which node this is, who calls.
-mod call_end; // what becomes of a call that nobody waits for
+mod call_end; // the outcome of a call whose caller no longer waits
 mod call_life; // when a call goes on without its caller
 mod code_parts; // large code, whose artifact is an index
 mod command; // one-off commands

@@ -301,8 +301,8 @@ impl<S: StateMachine> RaftLogStorage<TypeConfig<S>> for LogStore<S> {
         Ok(())
     }
 
-    /// Only a hint for the next start, so it costs no write of its own. A start applies what it lacks once the group has
-    /// a leader.
+    /// Only a hint for the next start, so it costs no write of its own. A start applies what it lacks once the group
+    /// has a leader.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.has_new_commit |= committed.is_some();
         self.written.committed = committed.or(self.written.committed);

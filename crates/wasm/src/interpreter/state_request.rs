@@ -46,7 +46,8 @@ struct StateResponse {
 /// The requests of one call, with their ids. Dropping it cancels them.
 #[derive(Default)]
 pub(super) struct StateRequests {
-    /// Each that has to wait has its own task, so that a guest that computes does not hold what other requests wait for.
+    /// Each that has to wait has its own task, so that a guest that computes does not hold what other requests wait
+    /// for.
     running: JoinSet<(u32, Outcome)>,
     finished: VecDeque<Result<(u32, Outcome), JoinError>>,
 }

@@ -90,7 +90,7 @@ impl CallReport {
         }
     }
 
-    /// The work of a call has ended whose client had left. Its gateway has counted it as cancelled, unless `is_counted`.
+    /// Reports a call that has ended after its client left. Unless `is_counted`, its gateway has it as cancelled.
     pub(super) fn finish_without_caller(&self, deadline: Deadline, is_counted: bool) {
         let answer = or_timeout(self.life.end.answer(), deadline);
         self.keep_sample(answer);
